@@ -11,10 +11,12 @@ use std::time::{Duration, Instant};
 
 use alloy_cluster::delivery::{DeliveryOptions, Dispatcher};
 use alloy_cluster::{Backlogs, Contact, Incoming, Phase};
+use bytes::Bytes;
 use tokio::sync::Notify;
 use twox_hash::XxHash3_64;
 
 use self::channels::{Channels, channel_of, id_of};
+use super::internal::lock;
 use super::service::Ownership;
 use alloy_cluster::timeouts::MEMBER_TIMEOUT;
 use alloy_formats::telemetry::random;
@@ -200,10 +202,8 @@ impl Ownership {
             });
             core.changed.notify_one();
             core.received.notify_waiters();
-        } else if let Some(answer) = answer
-            && let Some(peers) = self.network()
-        {
-            peers.cluster.send(&message.from, &message.channel, answer);
+        } else if let Some(answer) = answer {
+            self.send(&message.from, &message.channel, answer);
         }
     }
 
@@ -259,10 +259,19 @@ impl Destination {
         &self.core.changed
     }
 
-    /// Returns the file with the dispatcher's state.
+    /// Replaces the file with the dispatcher's state. Returns false after a failure.
     #[doc(hidden)]
-    pub fn file(&self) -> &Path {
-        &self.file
+    pub async fn write_state(&self, state: Bytes) -> bool {
+        let file = self.file.clone();
+        let write = alloy_system::spawn_blocking(move || {
+            // A volume that is gone is not replaced by a folder in its place.
+            std::fs::metadata(file.parent().unwrap_or(&file))?;
+            alloy_system::storage::replace(&file, |file| std::io::Write::write_all(file, &state))
+        });
+        // The log of the endpoint reports the faults of the volume.
+        alloy_system::finished(write.await)
+            .inspect_err(|error| tracing::debug!(%error, "cannot save the backlogs of the members"))
+            .is_ok()
     }
 
     /// Sets whether the keys of this member should move to others.
@@ -316,8 +325,4 @@ impl Destination {
 
 fn file_in(folder: &Path, name: &str) -> PathBuf {
     folder.join(format!("backlogs-{}", id_of(name)))
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no code panics while holding it")
 }

@@ -2,19 +2,18 @@
 //!
 //! A question is its number in eight bytes. The answer is that number and the report, which this crate does not read.
 
-use std::collections::HashMap;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
-use alloy_cluster::{Incoming, NodeName, Phase};
+use alloy_cluster::{Incoming, Phase};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::Semaphore;
 
 use super::facts::Note;
 use super::history::Change;
-use super::service::{Ownership, Sharing};
+use super::internal::lock;
+use super::service::Ownership;
 use super::{Plan, Simulation};
 
 /// The channel for questions and reports.
@@ -33,15 +32,12 @@ const DISTRIBUTION_AGE: Duration = Duration::from_secs(60);
 static ANSWERING: Semaphore = Semaphore::const_new(ANSWERS_MAX);
 
 type Reporter = dyn Fn() -> Vec<u8> + Send + Sync;
-type Waiting = HashMap<u64, mpsc::Sender<(NodeName, Bytes)>>;
 /// The view and the number of shared keys.
 type Basis = ((u64, u64), usize);
 
 #[derive(Default)]
 pub(super) struct Diagnosis {
     reporter: OnceLock<Arc<Reporter>>,
-    asked: AtomicU64,
-    waiting: Mutex<Waiting>,
     distribution: Mutex<Option<(Basis, Instant, Arc<Simulation>)>>,
 }
 
@@ -80,9 +76,6 @@ impl Ownership {
     /// Asks the other members for their reports. `None` stands for an active member that does not answer. Members
     /// that leave are left out, because they stop their work on purpose.
     pub async fn reports(&self) -> Vec<(String, Option<Bytes>)> {
-        let Some(peers) = self.network() else {
-            return Vec::new();
-        };
         let view = self.membership().view();
         let me = self.membership().me();
         let others = view
@@ -90,23 +83,9 @@ impl Ownership {
             .iter()
             .filter(|member| member.node.name != *me && member.phase != Phase::Leaving);
         let others: Vec<_> = others.collect();
-        let (answer, mut answers) = mpsc::channel(others.len().max(1));
-        let question = Question::new(self.diagnosis(), answer);
-        for member in &others {
-            peers.cluster.send(
-                &member.node.name,
-                PROBLEMS,
-                question.id.to_le_bytes().to_vec().into(),
-            );
-        }
-        let mut reports = HashMap::new();
-        let deadline = tokio::time::Instant::now() + PATIENCE;
-        while reports.len() < others.len()
-            && let Ok(Some((from, report))) =
-                tokio::time::timeout_at(deadline, answers.recv()).await
-        {
-            reports.insert(from, report);
-        }
+        let names: Vec<_> = others.iter().map(|member| &member.node.name).collect();
+        let question = |id: u64| id.to_le_bytes().to_vec().into();
+        let mut reports = self.ask_members(&names, PROBLEMS, PATIENCE, question).await;
         let now = self.membership().view();
         let report = |asked: &&alloy_cluster::Member| {
             let report = reports.remove(&asked.node.name);
@@ -126,10 +105,9 @@ impl Ownership {
             return;
         };
         if !report.is_empty() {
-            if let Some(asker) = lock(&self.diagnosis().waiting).get(&u64::from_le_bytes(*id)) {
-                // The channel has room for one report of each member.
-                let _ = asker.try_send((message.from.clone(), message.payload.slice_ref(report)));
-            }
+            let answer = (message.from.clone(), message.payload.slice_ref(report));
+            self.questions()
+                .handle_answer(u64::from_le_bytes(*id), answer);
         } else if let (Some(reporter), Some(peers), Ok(permit)) = (
             self.diagnosis().reporter.get().cloned(),
             self.network(),
@@ -242,14 +220,9 @@ impl Ownership {
     /// Returns the current distribution of the shared keys. It is calculated again when the members or the number of
     /// keys have changed, and otherwise once a minute.
     pub fn distribution(&self) -> Option<Arc<Simulation>> {
-        let shards = self.shards().clone();
-        let shared = shards
-            .values()
-            .filter(|core| core.sharing == Sharing::Clustered);
-        let basis = (
-            self.view(),
-            shared.map(|core| core.lock().names.len()).sum(),
-        );
+        let shared = self.clustered_shards();
+        let keys = shared.iter().map(|core| core.lock().names.len()).sum();
+        let basis = (self.view(), keys);
         let mut known = lock(&self.diagnosis().distribution);
         if known
             .as_ref()
@@ -264,28 +237,4 @@ impl Ownership {
             .as_ref()
             .map(|(.., distribution)| distribution.clone())
     }
-}
-
-/// A question that waits for reports until it is dropped.
-struct Question<'a> {
-    id: u64,
-    diagnosis: &'a Diagnosis,
-}
-
-impl<'a> Question<'a> {
-    fn new(diagnosis: &'a Diagnosis, answer: mpsc::Sender<(NodeName, Bytes)>) -> Self {
-        let id = diagnosis.asked.fetch_add(1, Ordering::Relaxed);
-        lock(&diagnosis.waiting).insert(id, answer);
-        Question { id, diagnosis }
-    }
-}
-
-impl Drop for Question<'_> {
-    fn drop(&mut self) {
-        lock(&self.diagnosis.waiting).remove(&self.id);
-    }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no code panics while holding it")
 }

@@ -5,16 +5,15 @@
 //! time, its facts are missing. Facts are only shown to users; no decision depends on them.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard};
+use std::sync::Mutex;
 
 use alloy_cluster::Incoming;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 use super::insight::Owned;
+use super::internal::lock;
 use super::service::Ownership;
 use super::shard::{Core, Keeper};
 use alloy_cluster::timeouts::CONFIRM_TIMEOUT;
@@ -73,13 +72,6 @@ impl Note {
     }
 }
 
-/// Questions that wait for their answers.
-#[derive(Default)]
-pub(super) struct Questions {
-    asked: AtomicU64,
-    waiting: Mutex<HashMap<u64, oneshot::Sender<HashMap<String, Fact>>>>,
-}
-
 #[derive(Serialize, Deserialize)]
 enum Message {
     /// Asks for the facts about these keys.
@@ -94,10 +86,7 @@ enum Message {
 impl Core {
     /// Removes the facts about a key that no longer runs here.
     pub(super) fn forget_notes(&self, key: u64) {
-        self.notes
-            .lock()
-            .expect("no code panics while holding it")
-            .remove(&key);
+        lock(&self.notes).remove(&key);
     }
 }
 
@@ -124,13 +113,7 @@ impl Keeper {
 
     /// Records the errors of all keys that fail. The errors of the other keys are over.
     pub(super) fn replace_errors(&self, errors: Vec<(u64, String)>) {
-        for note in self
-            .core
-            .notes
-            .lock()
-            .expect("no code panics while holding it")
-            .values_mut()
-        {
+        for note in lock(&self.core.notes).values_mut() {
             if let Note::Fact(fact) = note {
                 *note = Note::Time {
                     last_ms: fact.last_ms,
@@ -144,11 +127,7 @@ impl Keeper {
     }
 
     fn put_note(&self, key: u64, note: Note) {
-        self.core
-            .notes
-            .lock()
-            .expect("no code panics while holding it")
-            .insert(key, note);
+        lock(&self.core.notes).insert(key, note);
     }
 }
 
@@ -205,7 +184,7 @@ impl Ownership {
             return HashMap::new();
         };
         let inner = core.lock();
-        let notes = core.notes.lock().expect("no code panics while holding it");
+        let notes = lock(&core.notes);
         let fact = |key: &String| {
             let number = u64::from_str_radix(key, 16).ok()?;
             let seconds = inner.handover.status(number)?.since.elapsed().as_secs();
@@ -222,20 +201,19 @@ impl Ownership {
 
     /// Asks another member for its facts. Returns none if it does not answer.
     async fn ask(&self, who: &str, component: &str, keys: Vec<String>) -> HashMap<String, Fact> {
-        let Some(peers) = self.network() else {
-            return HashMap::new();
-        };
-        let questions = self.questions();
-        let id = questions.asked.fetch_add(1, Ordering::Relaxed);
-        let (answer, answered) = oneshot::channel();
-        questions.lock().insert(id, answer);
-        let question = encode(&Message::Question { id, keys });
-        peers
-            .cluster
-            .send(&who.into(), &format!("{component}{FACTS}"), question);
-        let facts = tokio::time::timeout(CONFIRM_TIMEOUT, answered).await;
-        questions.lock().remove(&id);
-        facts.ok().and_then(Result::ok).unwrap_or_default()
+        let channel = format!("{component}{FACTS}");
+        let question = |id| encode(&Message::Question { id, keys });
+        let answers = self
+            .ask_members(&[&who.into()], &channel, CONFIRM_TIMEOUT, question)
+            .await;
+        match answers
+            .values()
+            .next()
+            .map(|answer| serde_json::from_slice(answer))
+        {
+            Some(Ok(Message::Answer { facts, .. })) => facts,
+            _ => HashMap::new(),
+        }
     }
 
     /// Handles a question or an answer of another member. A message that cannot be decoded comes
@@ -247,28 +225,16 @@ impl Ownership {
                     id,
                     facts: self.facts(component, &keys),
                 });
-                if let Some(peers) = self.network() {
-                    peers.cluster.send(&message.from, &message.channel, answer);
-                }
+                self.send(&message.from, &message.channel, answer);
             }
-            Ok(Message::Answer { id, facts }) => {
-                if let Some(asker) = self.questions().lock().remove(&id) {
-                    // The caller may no longer be waiting.
-                    let _ = asker.send(facts);
-                }
+            Ok(Message::Answer { id, .. }) => {
+                let answer = (message.from.clone(), message.payload.clone());
+                self.questions().handle_answer(id, answer);
             }
             Err(error) => {
                 tracing::debug!(member = %message.from, %error, "a message about facts cannot be read")
             }
         }
-    }
-}
-
-impl Questions {
-    fn lock(&self) -> MutexGuard<'_, HashMap<u64, oneshot::Sender<HashMap<String, Fact>>>> {
-        self.waiting
-            .lock()
-            .expect("no code panics while holding it")
     }
 }
 

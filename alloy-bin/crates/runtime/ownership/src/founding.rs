@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, OnceLock};
+use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use alloy_cluster::{ClusterEvent, Member, NodeName, Phase, View};
@@ -13,6 +13,7 @@ use bytes::Bytes;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
+use super::internal::lock;
 use super::service::{Ownership, Peers};
 
 /// The channel on which a member says that it is ready.
@@ -54,7 +55,7 @@ impl Ownership {
         if founding.has_run.load(Ordering::Relaxed) || is_running(&view) {
             return None;
         }
-        let mut ready = founding.ready();
+        let mut ready = lock(&founding.ready);
         ready.retain(|name, life| incarnation(&view, name) == Some(*life));
         Some((ready.len() + 1, size))
     }
@@ -87,7 +88,7 @@ impl Ownership {
         if self.founders().is_some()
             && let Some(life) = incarnation(&self.membership().view(), from)
         {
-            self.founding().ready().insert(from.clone(), life);
+            lock(&self.founding().ready).insert(from.clone(), life);
         }
     }
 
@@ -96,7 +97,7 @@ impl Ownership {
     /// IMPORTANT: the handovers must get no view meanwhile. In the first one, this member may own all keys.
     pub(super) async fn end_founding(&self) {
         self.become_active().await;
-        let ready = std::mem::take(&mut *self.founding().ready());
+        let ready = std::mem::take(&mut *lock(&self.founding().ready));
         let is_awaited = |member: &Member| {
             member.phase == Phase::Joining && ready.contains_key(&member.node.name)
         };
@@ -137,12 +138,6 @@ impl Ownership {
         while !is_so(&view) {
             view = self.membership().changed(view.epoch()).await;
         }
-    }
-}
-
-impl Founding {
-    fn ready(&self) -> MutexGuard<'_, BTreeMap<NodeName, u64>> {
-        self.ready.lock().expect("no code panics while holding it")
     }
 }
 

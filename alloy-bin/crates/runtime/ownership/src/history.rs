@@ -2,10 +2,12 @@
 //! for later requests.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, MutexGuard};
+use std::sync::Mutex;
 
 use alloy_cluster::{ClusterEvent, ProblemKind};
 use serde::Serialize;
+
+use super::internal::lock;
 
 /// The number of changes that are kept.
 const KEPT: usize = 256;
@@ -93,14 +95,14 @@ impl History {
             _ => tracing::info!(member, detail, "{what}"),
         }
         if let Some(kind) = kind(event) {
-            *self.lock().kinds.entry(kind).or_default() += 1;
+            *lock(&self.0).kinds.entry(kind).or_default() += 1;
         }
         self.keep(change);
     }
 
     /// Keeps a change without logging it.
     pub(super) fn keep(&self, change: Change) {
-        let mut changes = self.lock();
+        let mut changes = lock(&self.0);
         if changes.newest.len() == KEPT {
             changes.newest.pop_front();
         }
@@ -110,19 +112,15 @@ impl History {
 
     /// Returns the number of events of one of the [`KINDS`].
     pub(super) fn count_of(&self, kind: &str) -> u64 {
-        self.lock().kinds.get(kind).copied().unwrap_or_default()
+        lock(&self.0).kinds.get(kind).copied().unwrap_or_default()
     }
 
     pub(super) fn newest(&self) -> Vec<Change> {
-        self.lock().newest.iter().cloned().collect()
+        lock(&self.0).newest.iter().cloned().collect()
     }
 
     pub(super) fn count(&self) -> u64 {
-        self.lock().count
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Changes> {
-        self.0.lock().expect("no code panics while holding it")
+        lock(&self.0).count
     }
 }
 

@@ -6,9 +6,19 @@ pub(crate) mod placement;
 mod rollout;
 pub(crate) mod survey;
 
+use std::sync::{Mutex, MutexGuard};
+
 pub use alloy_cluster::{delivery, timeouts};
 pub use announcement::{Stage, Status};
 pub use key_changes::KeyChanges;
 pub use placement::Placement;
 pub use rollout::{Action, Rollout};
 pub use survey::{KeyCount, Preview};
+
+/// Locks a mutex.
+///
+/// # Panics
+/// A thread has panicked while it held the lock.
+pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("no code panics while holding it")
+}

@@ -11,6 +11,7 @@
 //! | `liveness.rs` | tells a busy agent from a stuck one |
 //! | `insight.rs` | the members, the owner of each key, and the reasons, for the API and the user interface |
 //! | `facts.rs` | the last activity and error of each key, which any member can ask for |
+//! | `questions.rs` | the questions to other members that wait for their answers |
 //! | `load.rs` | the costs of keys and the loads of the members |
 //! | `zone_labels.rs` | the labels that name the zone of a target |
 //! | `history.rs` | the latest changes in the cluster |
@@ -52,6 +53,7 @@ mod load;
 mod log_shard;
 mod metrics;
 mod periods;
+mod questions;
 mod readiness;
 mod relay;
 mod released;

@@ -8,16 +8,16 @@
 //! The answers are only shown to users; no decision depends on them.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use alloy_cluster::{Incoming, Key, MemberLoad, NodeName, StableKey};
 use bytes::{Buf, BufMut};
-use tokio::sync::mpsc;
 
 use super::insight::{Explanation, Filter};
-use super::service::{Ownership, Sharing};
+use super::internal::lock;
+use super::service::Ownership;
 use super::shard::Keeper;
 use alloy_cluster::timeouts::TRANSFER_TIMEOUT;
 
@@ -34,9 +34,6 @@ pub(super) type Costs = HashMap<(u64, u64), f64>;
 pub(super) struct Loads {
     is_off: AtomicBool,
     members: Mutex<Vec<MemberLoad>>,
-    asked: AtomicU64,
-    /// The questions that wait for their answers, one for each request to the API.
-    waiting: Mutex<HashMap<u64, mpsc::Sender<Costs>>>,
 }
 
 impl Keeper {
@@ -135,45 +132,31 @@ impl Ownership {
         keys: BTreeSet<u64>,
     ) -> Costs {
         let mut costs = self.own_costs(&keys);
-        let Some(peers) = self.network() else {
-            return costs;
-        };
         let view = self.membership().view();
         let me = self.membership().me();
         let others: Vec<&NodeName> = members
             .iter()
             .filter(|name| *name != me && view.understands(name, COSTS_VERSION))
             .collect();
-        let (sender, mut answers) = mpsc::channel(others.len().max(1));
-        let id = self.loads().asked.fetch_add(1, Ordering::Relaxed);
-        {
-            let mut waiting = lock(&self.loads().waiting);
-            // The receiver of a question is gone when it is answered, late or cancelled.
-            waiting.retain(|_, asker| !asker.is_closed());
-            waiting.insert(id, sender);
-        }
-        let mut question = vec![0];
-        [id].iter()
-            .chain(&keys)
-            .for_each(|number| question.put_u64_le(*number));
-        others
-            .iter()
-            .for_each(|name| peers.cluster.send(name, COSTS, question.clone().into()));
-        let collect = async {
-            for _ in &others {
-                costs.extend(answers.recv().await.unwrap_or_default());
-            }
+        let question = |id| {
+            let mut question = vec![0];
+            question.put_u64_le(id);
+            keys.iter().for_each(|key| question.put_u64_le(*key));
+            question.into()
         };
-        let _complete_or_late = tokio::time::timeout(TRANSFER_TIMEOUT, collect).await;
+        let answers = self
+            .ask_members(&others, COSTS, TRANSFER_TIMEOUT, question)
+            .await;
+        for mut entry in answers.values().flat_map(|answer| answer.chunks_exact(24)) {
+            costs.insert((entry.get_u64_le(), entry.get_u64_le()), entry.get_f64_le());
+        }
         costs
     }
 
     /// Handles a question or an answer of another member.
     pub(super) fn deliver_costs(&self, message: &Incoming) {
-        let mut bytes = &message.payload[..];
-        let (Ok(kind), Ok(id), Some(peers)) =
-            (bytes.try_get_u8(), bytes.try_get_u64_le(), self.network())
-        else {
+        let mut bytes = message.payload.clone();
+        let (Ok(kind), Ok(id)) = (bytes.try_get_u8(), bytes.try_get_u64_le()) else {
             return;
         };
         if kind == 0 {
@@ -188,22 +171,16 @@ impl Ownership {
                     .into_iter()
                     .for_each(|number| answer.put_u64_le(number));
             }
-            peers.cluster.send(&message.from, COSTS, answer.into());
-        } else if let Some(asker) = lock(&self.loads().waiting).get(&id).filter(|_| kind == 1) {
-            let read =
-                |mut entry: &[u8]| ((entry.get_u64_le(), entry.get_u64_le()), entry.get_f64_le());
-            // The caller may no longer be waiting.
-            let _ = asker.try_send(bytes.chunks_exact(24).map(read).collect());
+            self.send(&message.from, COSTS, answer.into());
+        } else if kind == 1 {
+            self.questions()
+                .handle_answer(id, (message.from.clone(), bytes));
         }
     }
 
     fn own_costs(&self, keys: &BTreeSet<u64>) -> Costs {
         let mut costs = Costs::new();
-        let shards: Vec<_> = self.shards().values().cloned().collect();
-        for core in shards
-            .iter()
-            .filter(|core| core.sharing == Sharing::Clustered)
-        {
+        for core in self.clustered_shards() {
             let component = Key::of(&*core.component);
             let inner = core.lock();
             let wanted = inner
@@ -214,9 +191,4 @@ impl Ownership {
         }
         costs
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Each value is consistent after every step.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -13,7 +13,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use alloy_cluster::{Incoming, Version};
@@ -24,6 +24,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use twox_hash::XxHash64;
 
 use super::intents::{Lineage, StateRef};
+use super::internal::lock;
 use super::service::{Ownership, Sharing};
 use super::shard::{Shard, Turn};
 use alloy_formats::telemetry::Labels;
@@ -138,11 +139,11 @@ impl Ownership {
         {
             // The other member asks again if the task has no room.
             let _ = task.try_send(message.clone());
-        } else if let Some(peers) = self.network().filter(|_| !self.may_be_starting())
+        } else if !self.may_be_starting()
             && let Some(Message::Questions { round, .. }) = Message::decode(&message.payload)
         {
             // This member has another configuration, without these logs.
-            peers.cluster.send(
+            self.send(
                 &message.from,
                 &message.channel,
                 Message::Answer {
@@ -337,9 +338,4 @@ impl LogShard {
 
 fn source_of(path: &str) -> u64 {
     XxHash64::oneshot(0, path.as_bytes())
-}
-
-fn lock(targets: &Targets) -> std::sync::MutexGuard<'_, BTreeMap<u64, Target>> {
-    // The map is valid after every step, so a poisoned lock does no harm.
-    targets.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use alloy_cluster::Phase;
 
-use super::service::{Ownership, Sharing};
+use super::service::Ownership;
 
 /// The longest wait if no other member is active. The wait then protects nobody, and delays the targets that are known.
 const ALONE_PATIENCE: Duration = Duration::from_secs(30);
@@ -98,10 +98,7 @@ impl Ownership {
 
     /// Returns the ids of the components whose keys the members share.
     pub fn clustered_components(&self) -> BTreeSet<Arc<str>> {
-        let shards = self.shards();
-        let clustered = shards
-            .values()
-            .filter(|core| core.sharing == Sharing::Clustered);
+        let clustered = self.clustered_shards().into_iter();
         clustered.map(|core| core.component.clone()).collect()
     }
 

@@ -15,15 +15,16 @@
 //! a time on the recipient's clock, which the sender knows from the answer "expired".
 
 use std::collections::{HashMap, HashSet, VecDeque};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use alloy_cluster::{Incoming, NodeName, View};
 use async_trait::async_trait;
 use bytes::{Buf, Bytes};
-use tokio::sync::mpsc;
 
+use super::internal::lock;
+use super::questions::Questions;
 use super::service::Ownership;
 use alloy_formats::telemetry::random;
 
@@ -97,8 +98,7 @@ pub(super) struct Core {
     channel: String,
     recipient: Weak<dyn Recipient>,
     account: alloy_system::Account,
-    next: AtomicU64,
-    waiting: Mutex<HashMap<u64, mpsc::Sender<Answer>>>,
+    requests: Questions<Answer>,
     clock: Clock,
     /// The clocks of other members. Each is behind by the time that its reading took to get here.
     clocks: Mutex<HashMap<NodeName, Clock>>,
@@ -155,9 +155,7 @@ impl Ownership {
             channel: format!("{component}{RELAY}"),
             recipient,
             account: alloy_system::Account::current(),
-            // A restarted member must not use the IDs that it has used before.
-            next: AtomicU64::new(random()),
-            waiting: Mutex::default(),
+            requests: Questions::new(),
             // The clock starts at a random time, so deadlines for an earlier process mean nothing here.
             clock: Clock {
                 reading_ms: random() >> 2,
@@ -211,9 +209,8 @@ impl Ownership {
                 String::from_utf8_lossy(&content).into_owned(),
             ))),
         };
-        if let Some(waiting) = core.and_then(|core| lock(&core.waiting).get(&id).cloned()) {
-            // The sender may no longer be waiting.
-            let _ = waiting.try_send(answer);
+        if let Some(core) = core {
+            core.requests.handle_answer(id, answer);
         }
     }
 
@@ -230,11 +227,11 @@ impl Ownership {
         let Some((core, recipient)) =
             core.and_then(|core| Some((core.clone(), core.recipient.upgrade()?)))
         else {
-            return self.answer(&to, &channel, encode(UNKNOWN, id, &[]));
+            return self.send(&to, &channel, encode(UNKNOWN, id, &[]));
         };
         let request = (to.clone(), id);
         match lock(&core.seen).answers.get(&request) {
-            Some(Some(answer)) => return self.answer(&to, &channel, answer.clone()),
+            Some(Some(answer)) => return self.send(&to, &channel, answer.clone()),
             // The answer follows when the request is taken.
             Some(None) => return,
             None => {}
@@ -242,7 +239,7 @@ impl Ownership {
         let now_ms = core.clock.after(Duration::ZERO);
         let valid = now_ms..=core.clock.after(2 * VALIDITY.end);
         if deadline_ms.is_some_and(|deadline_ms| !valid.contains(&deadline_ms)) {
-            return self.answer(&to, &channel, encode(EXPIRED, id, &now_ms.to_le_bytes()));
+            return self.send(&to, &channel, encode(EXPIRED, id, &now_ms.to_le_bytes()));
         }
         lock(&core.seen).begin(request.clone());
         let bytes = content.len();
@@ -264,14 +261,8 @@ impl Ownership {
             if let Some(known) = lock(&core.seen).answers.get_mut(&request) {
                 *known = Some(answer.clone());
             }
-            ownership.answer(&to, &channel, answer);
+            ownership.send(&to, &channel, answer);
         }));
-    }
-
-    fn answer(&self, to: &NodeName, channel: &str, answer: Bytes) {
-        if let Some(peers) = self.network() {
-            peers.cluster.send(to, channel, answer);
-        }
     }
 }
 
@@ -335,10 +326,8 @@ impl Relay {
             .acquire_many(kib)
             .await
             .expect("never closed");
-        let id = self.core.next.fetch_add(1, Ordering::Relaxed);
-        let (answer, mut answers) = mpsc::channel(ANSWERS_MAX);
-        lock(&self.core.waiting).insert(id, answer);
-        let _forget = Forget(&self.core, id);
+        let mut question = self.core.requests.open(ANSWERS_MAX);
+        let id = question.id;
         let mut validity = VALIDITY.start;
         // Older members get the whole request each time.
         let is_older = !self
@@ -372,12 +361,12 @@ impl Relay {
                 peers.cluster.send(&to, &self.core.channel, request);
                 tokio::select! {
                     biased;
-                    answer = answers.recv() => answer,
+                    answer = question.answers.recv() => answer,
                     () = tokio::time::sleep(interval) => None,
                     () = self.is_gone(&to) => None,
                 }
             } else if let Some(expiry) = expiry.filter(|expiry| *expiry > Instant::now()) {
-                tokio::time::timeout_at(expiry.into(), answers.recv())
+                tokio::time::timeout_at(expiry.into(), question.answers.recv())
                     .await
                     .unwrap_or_default()
             } else {
@@ -420,15 +409,6 @@ impl Relay {
         while view.index_of(name).is_some() {
             view = membership.changed(view.epoch()).await;
         }
-    }
-}
-
-/// Forgets a request when its sender no longer waits.
-struct Forget<'c>(&'c Core, u64);
-
-impl Drop for Forget<'_> {
-    fn drop(&mut self) {
-        lock(&self.0.waiting).remove(&self.1);
     }
 }
 
@@ -509,8 +489,4 @@ fn encode_request(id: u64, deadline_ms: u64, content: &[u8]) -> Bytes {
     ]
     .concat()
     .into()
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no code panics while holding it")
 }

@@ -4,27 +4,30 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant};
 
 use alloy_cluster::{
     Cluster, ClusterEvent, Groups, Handover, HandoverDriver, HandoverOptions, HandoverStats, Hint,
-    Incoming, Member, MemberLoad, Membership, Phase, Pulse, Sharder, View,
+    Incoming, Member, MemberLoad, Membership, NodeName, Phase, Pulse, Sharder, View,
 };
+use bytes::Bytes;
 use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 
 use super::backlogs::{BACKLOGS, Destinations};
 use super::diagnosis::{Diagnosis, PROBLEMS};
-use super::facts::{FACTS, Questions};
+use super::facts::FACTS;
 use super::founding::{FOUNDING, Founding};
 use super::history::History;
 use super::intents::IntentStats;
 use super::internal::announcement::{Announcement, configuration_of};
+use super::internal::lock;
 use super::internal::placement::PLACEMENT;
 use super::leaving::Leaving;
 use super::load::{COSTS, Loads};
 use super::log_shard::LOOKUPS;
+use super::questions::Questions;
 use super::relay::{self, RELAY};
 use super::shard::{Core, Shard};
 use super::zone_labels::ZoneLabels;
@@ -77,7 +80,7 @@ struct Inner {
     is_leaving: AtomicBool,
     history: History,
     announcement: tokio::sync::Mutex<Announcement>,
-    questions: Questions,
+    questions: Questions<(NodeName, Bytes)>,
     diagnosis: Diagnosis,
     loads: Loads,
     zone_labels: OnceLock<ZoneLabels>,
@@ -139,7 +142,7 @@ impl Ownership {
             is_leaving: AtomicBool::new(false),
             history: History::default(),
             announcement: tokio::sync::Mutex::default(),
-            questions: Questions::default(),
+            questions: Questions::new(),
             diagnosis: Diagnosis::default(),
             loads: Loads::default(),
             zone_labels: OnceLock::new(),
@@ -253,11 +256,8 @@ impl Ownership {
             .is_none_or(|has_room| has_room())
     }
 
-    pub(super) fn discovering(&self) -> std::sync::MutexGuard<'_, Option<Vec<Arc<str>>>> {
-        self.inner
-            .discovering
-            .lock()
-            .expect("no code panics while holding it")
+    pub(super) fn discovering(&self) -> MutexGuard<'_, Option<Vec<Arc<str>>>> {
+        lock(&self.inner.discovering)
     }
 
     pub(super) fn is_joining(&self) -> bool {
@@ -405,11 +405,8 @@ impl Ownership {
 
     /// Returns the counters for each component that reads shared files.
     pub(super) fn intent_stats(&self) -> Vec<(Arc<str>, IntentStats)> {
-        let shards = self.shards();
-        let shared = shards
-            .values()
-            .filter(|core| core.sharing == Sharing::Clustered);
-        shared
+        self.clustered_shards()
+            .iter()
             .map(|core| (core.component.clone(), core.lock().intents.stats))
             .collect()
     }
@@ -441,7 +438,7 @@ impl Ownership {
         &self.inner.pulse
     }
 
-    pub(super) fn questions(&self) -> &Questions {
+    pub(super) fn questions(&self) -> &Questions<(NodeName, Bytes)> {
         &self.inner.questions
     }
 
@@ -481,9 +478,23 @@ impl Ownership {
         self.inner.peers.as_ref()
     }
 
+    /// Sends a message to another member, if there is a cluster.
+    pub(super) fn send(&self, to: &NodeName, channel: &str, message: Bytes) {
+        if let Some(peers) = self.network() {
+            peers.cluster.send(to, channel, message);
+        }
+    }
+
     /// Returns the shards of the existing components.
-    pub(super) fn shards(&self) -> std::sync::MutexGuard<'_, Shards> {
+    pub(super) fn shards(&self) -> MutexGuard<'_, Shards> {
         existing(&self.inner.shards)
+    }
+
+    /// Returns the shards whose keys the members share.
+    pub(super) fn clustered_shards(&self) -> Vec<Arc<Core>> {
+        let mut shards: Vec<_> = self.shards().values().cloned().collect();
+        shards.retain(|core| core.sharing == Sharing::Clustered);
+        shards
     }
 
     /// Returns the shards and the placements.
@@ -497,18 +508,12 @@ impl Ownership {
         &self.inner.relayed
     }
 
-    pub(super) fn relays(&self) -> std::sync::MutexGuard<'_, Relays> {
-        self.inner
-            .relays
-            .lock()
-            .expect("no code panics while holding it")
+    pub(super) fn relays(&self) -> MutexGuard<'_, Relays> {
+        lock(&self.inner.relays)
     }
 
-    pub(super) fn last_shards(&self) -> std::sync::MutexGuard<'_, Shards> {
-        self.inner
-            .last_shards
-            .lock()
-            .expect("no code panics while holding it")
+    pub(super) fn last_shards(&self) -> MutexGuard<'_, Shards> {
+        lock(&self.inner.last_shards)
     }
 
     /// Returns the cluster's view, or for keys that are not shared, a view with only this node.
@@ -523,14 +528,6 @@ impl Ownership {
             ..me.clone()
         });
         Arc::new(View::new(view.epoch(), me.collect()))
-    }
-
-    pub(super) fn each(&self, sharing: Sharing, work: impl Fn(&Core)) {
-        let shards: Vec<_> = self.shards().values().cloned().collect();
-        shards
-            .iter()
-            .filter(|core| core.sharing == sharing)
-            .for_each(|core| work(core));
     }
 
     /// Handles a message that is not for a handover.
@@ -556,23 +553,20 @@ impl Ownership {
 
     /// Sends the questions about periods that are due to all other members.
     fn ask_about_periods(&self) {
-        let Some(peers) = &self.inner.peers else {
-            return;
-        };
-        self.each(Sharing::Clustered, |core| {
+        for core in self.clustered_shards() {
             let question = core.lock().intents.poll_ask(Instant::now());
             if let Some(question) = question {
                 let view = self.inner.membership.view();
                 let others = view.members().iter().map(|member| &member.node.name);
                 for name in others.filter(|name| *name != self.inner.membership.me()) {
-                    peers.cluster.send(
+                    self.send(
                         name,
                         &format!("{}{PERIODS}", core.component),
                         question.clone(),
                     );
                 }
             }
-        });
+        }
     }
 
     /// Handles a question or an answer about periods.
@@ -581,21 +575,21 @@ impl Ownership {
         let answer = shard.and_then(|core| {
             core.change_both(|_, intents, now| intents.handle_message(now, &message.payload))
         });
-        if let (Some(answer), Some(peers)) = (answer, &self.inner.peers) {
-            peers.cluster.send(&message.from, &message.channel, answer);
+        if let Some(answer) = answer {
+            self.send(&message.from, &message.channel, answer);
         }
     }
 
     fn is_drained(&self) -> bool {
-        self.shards()
-            .values()
-            .all(|core| core.sharing == Sharing::Alone || core.lock().handover.is_drained())
+        self.clustered_shards()
+            .iter()
+            .all(|core| core.lock().handover.is_drained())
     }
 }
 
 /// Locks the shards, and removes those whose components are gone.
-fn existing(shards: &Mutex<Shards>) -> std::sync::MutexGuard<'_, Shards> {
-    let mut shards = shards.lock().expect("no code panics while holding it");
+fn existing(shards: &Mutex<Shards>) -> MutexGuard<'_, Shards> {
+    let mut shards = lock(shards);
     shards.retain(|_, core| !core.is_gone.load(Ordering::Relaxed));
     shards
 }

@@ -14,7 +14,7 @@ use tokio::sync::{Notify, mpsc};
 
 use super::facts::Notes;
 use super::intents::Intents;
-use super::internal::Preview;
+use super::internal::{Preview, lock};
 use super::service::Sharing;
 
 /// The number of tasks for which the queue keeps memory when it is empty.
@@ -139,7 +139,7 @@ impl Core {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().expect("no code panics while holding it")
+        lock(&self.inner)
     }
 
     /// Changes the handover, and collects the resulting tasks and messages.

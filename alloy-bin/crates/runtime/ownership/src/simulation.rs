@@ -11,7 +11,7 @@ use regex::Regex;
 use serde::Serialize;
 
 use super::insight::shares;
-use super::service::{Ownership, Sharing};
+use super::service::Ownership;
 use super::shard::Core;
 
 /// The membership changes to simulate.
@@ -144,11 +144,7 @@ impl Ownership {
             shares.insert(member.node.name.as_str(), (0, 0));
         }
         let (mut all, mut moved) = (0, 0);
-        let shards: Vec<_> = self.shards().values().cloned().collect();
-        for core in shards
-            .iter()
-            .filter(|core| core.sharing == Sharing::Clustered)
-        {
+        for core in &self.clustered_shards() {
             for (_, from, to) in owners(core, &now, &after) {
                 let (old, new) = (name(&now, from), name(&after, to));
                 all += 1;
@@ -225,11 +221,7 @@ impl Ownership {
             );
         }
         let mut total = 0.0;
-        let shards: Vec<_> = self.shards().values().cloned().collect();
-        for core in shards
-            .iter()
-            .filter(|core| core.sharing == Sharing::Clustered)
-        {
+        for core in &self.clustered_shards() {
             let component = Key::of(&*core.component);
             for (key, from, to) in owners(core, &now, &after) {
                 let Some(cost) = costs.get(&(component, key)) else {

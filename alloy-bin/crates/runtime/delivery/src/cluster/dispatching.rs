@@ -5,12 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bytes::Bytes;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::link::Link;
-use super::logs::{Logs, blocking};
+use super::logs::Logs;
 use super::reading;
 use super::status::Watcher;
 use crate::refusals::answer::Obstacle;
@@ -20,8 +19,8 @@ use crate::wal::endpoint_log::now_ms;
 use alloy_formats::compress;
 use alloy_ownership::internal::delivery::{Action, CopyName, LogName, LogSettings, Progress};
 use alloy_ownership::internal::timeouts::DISK_TIMEOUT;
+use alloy_system::essential;
 use alloy_system::internal::BoxFuture;
-use alloy_system::{essential, storage};
 
 /// The sending of all logs of an endpoint. It ends when this is dropped.
 pub(crate) struct Dispatching {
@@ -205,7 +204,10 @@ async fn use_disk(logs: Arc<Logs>, link: Link, action: Action) {
             }
         }
         Action::Save(state) => {
-            let is_saved = save(&link, state).await;
+            let is_saved = match &link {
+                Link::Cluster(destination) => destination.write_state(state).await,
+                Link::Alone(_) => true,
+            };
             link.input(|dispatcher, _| dispatcher.handle_saved(is_saved));
         }
         Action::Resume(_) | Action::Pause { .. } | Action::Probe => {
@@ -232,23 +234,6 @@ async fn adopt(logs: &Logs, link: &Link, copy: CopyName) {
         }
     };
     link.input(|dispatcher, _| dispatcher.handle_adopted(copy, log));
-}
-
-async fn save(link: &Link, state: Bytes) -> bool {
-    let Link::Cluster(destination) = link else {
-        return true;
-    };
-    let file = destination.file().to_owned();
-    let saved = blocking(move || {
-        // A volume that is gone is not replaced by a folder in its place.
-        std::fs::metadata(file.parent().unwrap_or(&file))?;
-        storage::replace(&file, |file| std::io::Write::write_all(file, &state))
-    });
-    // The log of the endpoint reports the faults of the volume.
-    let saved = saved.await;
-    saved
-        .inspect_err(|error| tracing::debug!(%error, "cannot save the backlogs of the members"))
-        .is_ok()
 }
 
 async fn probe(logs: Arc<Logs>, link: Link) {

@@ -2,7 +2,7 @@
 //! independently, but a [`Clearance`] takes a delivered record as proof that all earlier ones are delivered.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use alloy_wal::Position;
@@ -10,6 +10,7 @@ use alloy_wal::Position;
 use crate::wal::endpoint_log::EndpointLog;
 use crate::{Clear, Clearance};
 use alloy_formats::telemetry::Origin;
+use alloy_ownership::internal::lock;
 
 /// The interval at which a record is checked while an earlier one of its file is not delivered.
 const CHECK_INTERVAL: Duration = Duration::from_millis(25);
@@ -51,7 +52,7 @@ impl FileOrder {
 
     /// Notes the next record of the log.
     pub(crate) fn read(&self, position: Position, origin: Origin) {
-        let mut files = self.lock();
+        let mut files = lock(&self.files);
         let records = files.entry(origin.key).or_default();
         // After a pause the undelivered records are read again.
         if records.back().is_none_or(|(last, _)| *last < position) {
@@ -62,7 +63,7 @@ impl FileOrder {
     /// Waits until it is known whether the first record of a lane may be sent.
     pub(crate) async fn clear(&self, origin: &Origin) -> Clear {
         loop {
-            let oldest = self.report(&mut self.lock(), origin.key);
+            let oldest = self.report(&mut lock(&self.files), origin.key);
             if oldest.is_none_or(|oldest| oldest == BatchId::of(origin)) {
                 return self.clearance.clear(origin).await;
             }
@@ -75,7 +76,7 @@ impl FileOrder {
 
     /// Acknowledges a record. The lock keeps another lane from reporting it in between.
     pub(crate) fn acknowledge(&self, position: Position, origin: &Origin) {
-        let mut files = self.lock();
+        let mut files = lock(&self.files);
         self.endpoint_log.acknowledge(position);
         if files
             .get(&origin.key)
@@ -91,7 +92,7 @@ impl FileOrder {
 
     /// Waits until the clearance knows of the records that were acknowledged so far.
     pub(crate) fn wait_for_reports(&self) {
-        drop(self.lock());
+        drop(lock(&self.files));
     }
 
     /// Reports the acknowledged records at the beginning of a file. Returns the next batch.
@@ -107,9 +108,5 @@ impl FileOrder {
             files.remove(&key);
         }
         oldest
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Files> {
-        self.files.lock().expect("no code panics while holding it")
     }
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use alloy_wal::Position;
@@ -24,6 +24,7 @@ use crate::wal::unowned::SET_ASIDE;
 use crate::{LogLimits, LogState, Options};
 use alloy_ownership::BacklogStatus;
 use alloy_ownership::internal::delivery::{Copied, CopyName, CopySize, LogName};
+use alloy_ownership::internal::lock;
 
 /// The names of the folders with the adopted logs and with the copies.
 const ADOPTED: &str = "adopted";
@@ -390,13 +391,8 @@ fn remove(directory: &Path, own: &Path) -> io::Result<()> {
     std::fs::remove_dir_all(delivered)
 }
 
-pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    let done = alloy_system::spawn_blocking(work).await;
-    done.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no code panics while holding it")
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    alloy_system::finished(alloy_system::spawn_blocking(work).await)
 }
 
 #[cfg(test)]

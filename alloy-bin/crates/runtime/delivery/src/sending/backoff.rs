@@ -1,6 +1,6 @@
 //! The back-off between two tries of a request.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use tokio::sync::{Mutex as AsyncMutex, Notify};
@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use crate::Policy;
 use crate::settings::options::Retry;
+use alloy_ownership::internal::lock;
 
 /// The longest wait that an endpoint can demand with `Retry-After`. An endpoint that sends a wrong
 /// value must not stop delivery until the log is full.
@@ -87,12 +88,12 @@ impl Tries {
         }
         let _first_in_line = turns.line.lock().await;
         let was_reset = turns.was_reset.notified();
-        let next_try = turns.lock().as_ref().map(|(_, at)| *at);
+        let next_try = lock(&turns.shared).as_ref().map(|(_, at)| *at);
         if let Some(at) = next_try {
             // An error means that the time has come.
             let _ = tokio::time::timeout_at(at, was_reset).await;
         }
-        let mut shared = turns.lock();
+        let mut shared = lock(&turns.shared);
         let new = || {
             (
                 Backoff::new(self.backoff.retry, self.backoff.policy),
@@ -116,13 +117,9 @@ pub(crate) struct Turns {
 impl Turns {
     /// Ends the back-off after a success.
     pub(crate) fn reset(&self) {
-        if self.lock().take().is_some() {
+        if lock(&self.shared).take().is_some() {
             self.was_reset.notify_waiters();
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<(Backoff, Instant)>> {
-        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -16,6 +16,7 @@ use super::search::Quarantine;
 use crate::cluster::file_order::FileOrder;
 use crate::{Clear, Piece};
 use alloy_formats::Part;
+use alloy_ownership::internal::lock;
 
 /// A record that is being sent, or a part of one.
 pub(crate) struct Pending {
@@ -95,13 +96,13 @@ struct Queue {
 
 impl Lane {
     pub(crate) fn push(&self, pending: Pending) {
-        self.queue().records.push_back(pending);
+        lock(&self.queue).records.push_back(pending);
         self.changed.notify_one();
     }
 
     /// Sends the queued records without waiting for a request to fill up.
     pub(crate) fn hurry(&self) {
-        let mut queue = self.queue();
+        let mut queue = lock(&self.queue);
         if !queue.is_due && !queue.records.is_empty() {
             queue.is_due = true;
             self.changed.notify_one();
@@ -109,7 +110,7 @@ impl Lane {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.queue().records.is_empty()
+        lock(&self.queue).records.is_empty()
     }
 
     /// Removes the records of the next request without waiting for more. Only the lane's own task may call this.
@@ -122,7 +123,7 @@ impl Lane {
 
     /// Returns records to the front of the queue.
     pub(crate) fn put_back(&self, records: Vec<Pending>) {
-        let mut queue = self.queue();
+        let mut queue = lock(&self.queue);
         records
             .into_iter()
             .rev()
@@ -130,9 +131,7 @@ impl Lane {
     }
 
     pub(crate) fn quarantine(&self) -> MutexGuard<'_, Quarantine> {
-        self.quarantine
-            .lock()
-            .expect("no code panics while holding it")
+        lock(&self.quarantine)
     }
 
     /// Sends the records that arrive until `ended` is cancelled. `flushes` is the number of callers that wait until
@@ -208,17 +207,13 @@ impl Lane {
         }
     }
 
-    fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().expect("no code panics while holding it")
-    }
-
     fn take(&self, delivery: &Delivery, hurry: bool) -> Taken {
         let batching = &delivery.options.batching;
         let items_max = batching.max_items.min(delivery.client.size.items_max());
         let Queue {
             records: queue,
             is_due,
-        } = &mut *self.queue();
+        } = &mut *lock(&self.queue);
         let Some(oldest) = queue.front() else {
             return Taken::Until(None);
         };

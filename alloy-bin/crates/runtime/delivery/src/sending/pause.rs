@@ -1,8 +1,10 @@
 //! [`Pause`]: the signal that no further request of a log may begin, until the log is sent again.
 
-use std::sync::{Mutex, MutexGuard};
+use std::sync::Mutex;
 
 use tokio_util::sync::CancellationToken;
+
+use alloy_ownership::internal::lock;
 
 /// A cancellation that can be taken back when the tasks that it has ended are gone.
 #[derive(Default)]
@@ -10,11 +12,11 @@ pub(crate) struct Pause(Mutex<CancellationToken>);
 
 impl Pause {
     pub(crate) fn cancel(&self) {
-        self.lock().cancel();
+        lock(&self.0).cancel();
     }
 
     pub(crate) fn renew(&self) {
-        *self.lock() = CancellationToken::new();
+        *lock(&self.0) = CancellationToken::new();
     }
 
     /// Returns a pause that begins with this one.
@@ -23,7 +25,7 @@ impl Pause {
     }
 
     pub(crate) fn child_token(&self) -> CancellationToken {
-        self.lock().child_token()
+        lock(&self.0).child_token()
     }
 
     /// Returns the result of the future, or `None` if the pause begins first.
@@ -31,10 +33,6 @@ impl Pause {
         &self,
         future: F,
     ) -> impl Future<Output = Option<F::Output>> + use<F> {
-        self.lock().clone().run_until_cancelled_owned(future)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, CancellationToken> {
-        self.0.lock().expect("no code panics while holding it")
+        lock(&self.0).clone().run_until_cancelled_owned(future)
     }
 }

@@ -1,7 +1,9 @@
 //! The number of items in a request that the endpoint is known to take. It is learned from an answer about the size, or
 //! from repeated failures of large requests whose parts are all taken. It grows back.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
+
+use alloy_ownership::internal::lock;
 
 /// The most successful requests between two attempts to grow. A failed attempt costs one request, or one timeout.
 const PATIENCE_MAX: u32 = 64;
@@ -34,12 +36,12 @@ impl Default for RequestSize {
 
 impl RequestSize {
     pub(crate) fn items_max(&self) -> usize {
-        self.lock().items_max
+        lock(&self.0).items_max
     }
 
     /// Notes that a request has failed. If it was an attempt to grow, the last limit holds again.
     pub(crate) fn failed(&self, items: usize) {
-        let state = self.lock();
+        let state = lock(&self.0);
         let last_items_max = state.items_max / 2;
         if state.is_on_trial && items > last_items_max {
             drop(state);
@@ -49,7 +51,7 @@ impl RequestSize {
 
     /// Notes that all parts of a request were taken, although the whole was not. Once, that can be chance.
     pub(crate) fn suspect(&self, items: usize) {
-        let earlier = self.lock().suspected.replace(items);
+        let earlier = lock(&self.0).suspected.replace(items);
         if let Some(earlier) = earlier {
             self.shrink_to(items.max(earlier));
         }
@@ -57,7 +59,7 @@ impl RequestSize {
 
     /// Notes that requests of this size were taken after a larger one had failed.
     pub(crate) fn shrink_to(&self, items: usize) {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         if items >= state.items_max {
             return;
         }
@@ -70,7 +72,7 @@ impl RequestSize {
 
     /// Notes that a request with these items was taken.
     pub(crate) fn taken(&self, items: usize) {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         state.suspected.take_if(|suspected| items > *suspected);
         if items <= state.items_max / 2 {
             return;
@@ -84,10 +86,6 @@ impl RequestSize {
             state.is_on_trial = true;
             state.successes = 0;
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,13 +1,14 @@
 //! The state that the lanes of one tenant and backend share: the endpoint's last answers, and one back-off.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use http::Uri;
 use tokio::time::Instant;
 
 use super::backoff::Turns;
+use alloy_ownership::internal::lock;
 
 /// The most routes. Above it all of them are forgotten, and their waiting times start again.
 const ROUTES_MAX: usize = 10_000;
@@ -78,7 +79,7 @@ impl Routes {
 
     /// Returns true if all requests of the route have failed for this long, while the endpoint takes those of another tenant.
     pub(crate) fn fails_alone(&self, name: &RouteName, patience: Duration) -> bool {
-        let routes = self.lock();
+        let routes = lock(&self.0);
         let failed = routes.get(name).and_then(|route| route.failed);
         let works = |(other, route): (&RouteName, &Route)| {
             other.0 != name.0 && route.failed.is_none() && route.taken > failed
@@ -87,14 +88,10 @@ impl Routes {
     }
 
     fn with<T>(&self, name: RouteName, work: impl FnOnce(&mut Route) -> T) -> T {
-        let mut routes = self.lock();
+        let mut routes = lock(&self.0);
         if routes.len() > ROUTES_MAX {
             routes.clear();
         }
         work(routes.entry(name).or_default())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<RouteName, Route>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -19,6 +19,7 @@ use crate::wal::refused::Store;
 use crate::wal::set_aside::SetAside;
 use crate::{Clearance, Options, Piece, Policy};
 use alloy_formats::telemetry::{Page, write_metrics};
+use alloy_ownership::internal::lock;
 
 /// Reads one log, sends its records and acknowledges them.
 pub(crate) struct Sender {
@@ -149,8 +150,7 @@ impl Sender {
             let endpoint_log = self.endpoint_log.clone();
             let maintaining = store.maintain(endpoint_log, self.set_aside().clone());
             reading.spawn(alloy_system::essential(maintaining));
-            let mut lanes = lanes.lock().expect("no code panics while holding it");
-            lanes.spawn(alloy_system::essential(queues::run(self.clone())));
+            lock(&lanes).spawn(alloy_system::essential(queues::run(self.clone())));
         }
         Sending {
             log: self.clone(),
@@ -200,8 +200,7 @@ impl Sending {
         self.close();
         // The tasks must end here, since each of them holds the log.
         self.reading.shutdown().await;
-        let mut lanes =
-            std::mem::take(&mut *self.lanes.lock().expect("no code panics while holding it"));
+        let mut lanes = std::mem::take(&mut *lock(&self.lanes));
         let answered = async { while lanes.join_next().await.is_some() {} };
         let _ = tokio::time::timeout_at(deadline, answered).await;
         lanes.shutdown().await;

@@ -7,7 +7,6 @@ use alloy_cluster::{Backlog, BacklogStatus, Backlogs};
 
 use super::Destination;
 use alloy_cluster::timeouts::CONFIRM_TIMEOUT;
-use alloy_system::storage;
 
 impl Destination {
     /// Follows the view, and does the work that is due. The endpoint calls this several times a second, and tells
@@ -62,19 +61,8 @@ impl Destination {
             }
             (backlogs.changes(), backlogs.save(Instant::now()))
         };
-        let file = self.file.clone();
-        let write = move || {
-            // A volume that is gone is not replaced by a folder in its place.
-            std::fs::metadata(file.parent().unwrap_or(&file))?;
-            storage::replace(&file, |file| std::io::Write::write_all(file, &saved))
-        };
-        match tokio::task::spawn_blocking(write)
-            .await
-            .unwrap_or_else(|ended| Err(ended.into()))
-        {
-            Ok(()) => self.core.saved.store(changes, Ordering::Relaxed),
-            // The log of the endpoint reports the faults of the volume. The next call tries again.
-            Err(error) => tracing::debug!(%error, "cannot save the backlogs of other members"),
+        if self.write_state(saved).await {
+            self.core.saved.store(changes, Ordering::Relaxed);
         }
     }
 

@@ -79,7 +79,7 @@ impl Ownership {
         let Some(core) = self.shards().get(component).cloned() else {
             return Vec::new();
         };
-        let notes = core.notes.lock().expect("no code panics while holding it");
+        let notes = super::lock(&core.notes);
         let size = |(key, note): (&u64, &Note)| match note {
             Note::Fact(fact) => Some((*key, fact.samples.filter(|_| fact.error.is_none()))),
             Note::Time { .. } => None,

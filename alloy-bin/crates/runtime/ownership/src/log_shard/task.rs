@@ -356,10 +356,6 @@ async fn answer_while_leaving(
 
 fn send_messages(ownership: &Ownership, component: &str, lookups: &mut Lookups) {
     while let Some((to, message)) = lookups.poll_message() {
-        if let Some(peers) = ownership.network() {
-            peers
-                .cluster
-                .send(&to, &format!("{component}{LOOKUPS}"), message);
-        }
+        ownership.send(&to, &format!("{component}{LOOKUPS}"), message);
     }
 }
