@@ -155,7 +155,7 @@ impl<'a> Search<'a> {
         let mut groups: BTreeMap<Group, Vec<usize>> = BTreeMap::new();
         for (id, item) in self.items.all.iter().enumerate() {
             let group = match suspicion(item) {
-                _ if quarantine.overtaken.contains(item.source) => Group::Overtaken(item.source),
+                _ if quarantine.overtaken.contains(&item.source) => Group::Overtaken(item.source),
                 // A point that may be good must not come after later ones.
                 Suspicion::Suspected if item.order != Order::Resource => Group::Suspected,
                 Suspicion::None | Suspicion::Suspected => Group::Ordinary,

@@ -172,7 +172,7 @@ async fn a_scrape_that_another_member_has_overtaken_is_not_searched() {
 
 /// A member returns with 24 scrapes of 47 targets, and goes on after a pause.
 #[tokio::test]
-async fn an_overtaken_backlog_is_given_up_after_few_probes_and_kept() {
+async fn an_overtaken_backlog_is_given_up_after_one_probe_for_each_scrape_and_kept() {
     const REPORT: [&str; 2] = ["up", "scrape_duration_seconds"];
     let setup = Setup::with_requests_of(2000).await;
     setup
@@ -189,10 +189,8 @@ async fn an_overtaken_backlog_is_given_up_after_few_probes_and_kept() {
     }
     let (requests, stored) = setup.deliver(&pieces).await;
     assert_eq!(stored, 3 * 47 * 24);
-    assert!(
-        requests < 24 * 47,
-        "{requests} is not less than one for each scrape"
-    );
+    // Each late scrape takes one probe. The first one of a target takes four, and has to be found.
+    assert!(requests < (24 + 12) * 47, "{requests} requests");
     let folder = crate::internal::RefusedFolder::of_log(&setup.world.options.directory);
     let entries = folder
         .numbers()
@@ -208,8 +206,8 @@ async fn an_overtaken_backlog_is_given_up_after_few_probes_and_kept() {
 
 /// The late scrapes are a request that is repeated after a crash, or the part of a backlog that is too old.
 #[tokio::test]
-async fn the_end_of_late_scrapes_without_a_pause_costs_at_most_one_series() {
-    for (late, lost_max) in [(20, 0), (120, 50)] {
+async fn the_end_of_late_scrapes_without_a_pause_costs_no_valid_sample() {
+    for late in [20, 120] {
         let setup = Setup::with_requests_of(200).await;
         let mut has_newer = false;
         setup.store.refuse(move |sample| {
@@ -221,18 +219,7 @@ async fn the_end_of_late_scrapes_without_a_pause_costs_at_most_one_series() {
         let metrics = ["up", "a", "b", "scrape_duration_seconds"];
         let pieces = Vec::from_iter((0..200).map(|time| page(7, time, &metrics, 1)));
         let (_, stored) = setup.deliver(&pieces).await;
-        let good = 4 * (200 - late as usize);
-        assert!(
-            (good - lost_max..=good).contains(&stored),
-            "{late}: {stored}"
-        );
-        let ups = setup
-            .store
-            .stored()
-            .iter()
-            .filter(|sample| sample.metric == "up")
-            .count();
-        assert_eq!(ups, good / 4);
+        assert_eq!(stored, 4 * (200 - late as usize), "{late}");
     }
 }
 

@@ -2,7 +2,7 @@
 //! are older than the endpoint allows. A few samples are probes for all others, each of which would cost two requests.
 //! Probes also recognize a request that is late because it is stored already.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 
 use super::{Group, Search};
 use crate::Rejection;
@@ -14,31 +14,10 @@ use alloy_formats::telemetry::is_shared_lane;
 /// The probes from all over a scrape: beside `up` in the first late scrape, and in a part of a scrape that has no `up`.
 const PROBES_BESIDE_UP: usize = 3;
 const PROBES_WITHOUT_UP: usize = 16;
-/// The metric that serves as a probe where its earlier samples can be lost.
-const LEAST_USEFUL: &str = "scrape_duration_seconds";
+/// The metric whose value differs between two scrapes of one slot.
+const DURATION: &str = "scrape_duration_seconds";
 /// The most targets of a lane that are remembered.
 const TARGETS_MAX: usize = 16_384;
-
-/// The targets of one lane whose last scrape was late.
-#[derive(Debug, Default)]
-pub(crate) struct Overtaken {
-    targets: HashMap<u64, LateScrape>,
-    /// The late samples since a probe was last taken.
-    samples: usize,
-}
-
-#[derive(Debug, Clone, Copy)]
-struct LateScrape {
-    time_ms: i64,
-    /// The time since the scrape before it, or 0.
-    interval_ms: i64,
-}
-
-impl Overtaken {
-    pub(super) fn contains(&self, target: u64) -> bool {
-        self.targets.contains_key(&target)
-    }
-}
 
 impl Search<'_> {
     pub(super) fn may_be_overtaken(&self, ids: &[usize], refused: &Refused) -> bool {
@@ -67,7 +46,7 @@ impl Search<'_> {
         scrape.retain(|id| all[*id].time_ms == first.time_ms);
         let Some((up, duration)) = self
             .only_sample(&scrape, "up")
-            .zip(self.only_sample(&scrape, LEAST_USEFUL))
+            .zip(self.only_sample(&scrape, DURATION))
         else {
             return Ok(None);
         };
@@ -122,7 +101,7 @@ impl Search<'_> {
     /// first samples of some series, if all are of one source.
     fn probes_for_repeat(&self, ids: &[usize]) -> Vec<usize> {
         let all = &self.items.all;
-        let kind = SeriesKey::hash_metric(LEAST_USEFUL);
+        let kind = SeriesKey::hash_metric(DURATION);
         let mut reports = ids.iter().copied().filter(|id| all[*id].kind == kind);
         if let Some(first) = reports.next() {
             return [first].into_iter().chain(reports.next_back()).collect();
@@ -147,65 +126,21 @@ impl Search<'_> {
         let mut ids = ids.to_vec();
         ids.retain(|id| !all[*id].is_settled);
         let scrapes = ids.chunk_by(|one, other| all[*one].time_ms == all[*other].time_ms);
-        let scrapes: Vec<(i64, &[usize])> = scrapes.map(|ids| (all[ids[0]].time_ms, ids)).collect();
-        let mut rest = scrapes.as_slice();
-        let mut last = self.lane.quarantine().overtaken.targets.remove(&target);
-        while let Some((_, first)) = rest.first() {
-            let (count, probes) = match self.probe_for_run(rest, last) {
-                Some((count, probe)) => (count, vec![probe]),
-                None => (1, self.probes_for_scrape(first, last.is_some())),
-            };
+        let mut is_after_late_one = self.lane.quarantine().overtaken.remove(&target);
+        for scrape in Vec::from_iter(scrapes) {
+            let probes = self.probes_for_scrape(scrape, is_after_late_one);
             let Some(refused) = self.are_late(&probes).await? else {
-                if count > 1 {
-                    // The end of the late scrapes is in this run, so they are tested one by one.
-                    self.lane.quarantine().overtaken.samples = 0;
-                    return Box::pin(self.give_up_late_scrapes(&ids)).await;
-                }
                 return Ok(());
             };
-            let (late, later) = rest.split_at(count);
-            for (time_ms, ids) in late {
-                self.give_up(ids, &refused).await;
-                self.lane.quarantine().overtaken.samples += ids.len();
-                let interval_ms = last.map_or(0, |last| time_ms.saturating_sub(last.time_ms));
-                let time_ms = *time_ms;
-                last = Some(LateScrape {
-                    time_ms,
-                    interval_ms,
-                });
-            }
-            rest = later;
+            self.give_up(scrape, &refused).await;
+            is_after_late_one = true;
         }
-        let targets = &mut self.lane.quarantine().overtaken.targets;
+        let targets = &mut self.lane.quarantine().overtaken;
         if targets.len() >= TARGETS_MAX {
             targets.clear();
         }
-        targets.extend(last.map(|last| (target, last)));
+        targets.extend(is_after_late_one.then_some(target));
         Ok(())
-    }
-
-    /// Returns the number of scrapes that follow the last late one without a pause, and a probe from the last of them. If
-    /// the endpoint takes it, the earlier samples of its series are lost. So it is of the least useful series, and
-    /// there is none as long as the late samples may be one request that is repeated after a crash.
-    fn probe_for_run(
-        &self,
-        scrapes: &[(i64, &[usize])],
-        last: Option<LateScrape>,
-    ) -> Option<(usize, usize)> {
-        let LateScrape {
-            mut time_ms,
-            interval_ms,
-        } = last?;
-        if self.lane.quarantine().overtaken.samples < self.delivery.options.batching.max_items {
-            return None;
-        }
-        let follows = |(next_ms, _): &&(i64, &[usize])| {
-            let pause_ms = next_ms.saturating_sub(std::mem::replace(&mut time_ms, *next_ms));
-            (0..=interval_ms.saturating_add(interval_ms / 2)).contains(&pause_ms)
-        };
-        let count = scrapes.iter().take_while(follows).count();
-        let (_, newest) = scrapes[..count].last().filter(|_| count > 1)?;
-        Some((count, self.only_sample(newest, LEAST_USEFUL)?))
     }
 
     /// Returns the probes for one scrape. Other series than `up` can be late because a page has old timestamps.

@@ -1,13 +1,12 @@
 //! Remembers the items that were given up, so that each request does not have to be split again to find their like. A
 //! series or stream that is expected to be refused is called a culprit.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use super::items::{Item, Order};
-use super::overtaken::Overtaken;
 
 /// The shortest and the longest time until a culprit is tested alone again. In between, the time is as long as it has
 /// been refused.
@@ -37,7 +36,8 @@ pub(crate) struct Quarantine {
     sources: HashMap<u64, Refusals>,
     kinds: HashMap<u64, Refusals>,
     culprits: HashMap<u64, Refusals>,
-    pub(super) overtaken: Overtaken,
+    /// The targets whose last scrape was late as a whole.
+    pub(super) overtaken: HashSet<u64>,
     swept: Option<Instant>,
 }
 
@@ -52,7 +52,7 @@ struct Refusals {
 impl Quarantine {
     /// Returns true if the records of this source have to be read before they are sent.
     pub(crate) fn has(&self, source: u64) -> bool {
-        self.sources.contains_key(&source) || self.overtaken.contains(source)
+        self.sources.contains_key(&source) || self.overtaken.contains(&source)
     }
 
     pub(super) fn suspicion(&self, series: u64, now: Instant) -> Suspicion {
