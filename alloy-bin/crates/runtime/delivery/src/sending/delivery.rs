@@ -12,7 +12,6 @@ use tokio::time::Instant;
 use super::backoff::{Tries, Turns, at_least_retry_after, short_pause};
 use super::client::Client;
 use super::lane::{Lane, Pending};
-use super::late::LateData;
 use super::pause::Pause;
 use super::routes::RouteName;
 use super::search::{Search, TRIES_BEFORE_SPLIT};
@@ -101,16 +100,10 @@ impl Delivery {
         mut batch: Vec<Pending>,
         tries: &mut Tries,
     ) -> Result<(), Closing> {
-        let late = self.late_data(lane);
         let mut failures = 0;
         let answer = loop {
             self.prepare(&mut batch, lane, tries).await?;
             if batch.iter().all(Pending::is_sent) {
-                self.all_done(&batch);
-                return Ok(());
-            }
-            if let Some(refused) = late.and_then(LateData::known_refusal) {
-                self.give_up(&batch, &refused).await;
                 self.all_done(&batch);
                 return Ok(());
             }
@@ -143,8 +136,11 @@ impl Delivery {
                     failures += u32::from(failure.may_be_size());
                     self.back_off(tries, &failure);
                 }
-                Sent::Refused(refused)
-                    if late.is_some_and(|late| late.handle_refusal(&refused)) => {}
+                Sent::Refused(refused) if self.is_late_as_a_whole(lane, &refused) => {
+                    self.give_up(&batch, &refused).await;
+                    self.all_done(&batch);
+                    return Ok(());
+                }
                 answer => break Some(answer),
             }
         };
@@ -152,10 +148,13 @@ impl Delivery {
         Box::pin(Search::run(self, lane, tries, batch, answer, failures)).await
     }
 
-    /// Returns the state of a lane for late samples. Other protocols refuse late items one by one.
-    pub(crate) fn late_data<'a>(&self, lane: &'a Lane) -> Option<&'a LateData> {
-        let late = lane.late.as_ref();
-        late.filter(|_| self.protocol == Protocol::RemoteWrite)
+    /// Returns true if a search would find no valid sample, because all are behind their high-water marks, and the endpoint
+    /// takes no late ones. One with an out-of-order window names their age instead, and may take younger ones.
+    pub(crate) fn is_late_as_a_whole(&self, lane: &Lane, refused: &Refused) -> bool {
+        lane.is_late
+            && self.protocol == Protocol::RemoteWrite
+            && refused.reason == Rejection::OutOfOrder
+            && !refused.is_about_age()
     }
 
     /// Sets the wait before the next try, and logs the failure from time to time.

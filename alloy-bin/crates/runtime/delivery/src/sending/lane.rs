@@ -11,7 +11,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::backoff::Tries;
 use super::delivery::Delivery;
-use super::late::LateData;
 use super::search::Quarantine;
 use crate::cluster::file_order::FileOrder;
 use crate::{Clear, Piece};
@@ -83,8 +82,8 @@ pub(crate) struct Lane {
     queue: Mutex<Queue>,
     changed: Notify,
     quarantine: Mutex<Quarantine>,
-    /// Set if all records of the lane are late.
-    pub(crate) late: Option<LateData>,
+    /// True if all records of the lane are behind the high-water marks of their keys.
+    pub(crate) is_late: bool,
 }
 
 #[derive(Default)]
@@ -194,7 +193,7 @@ impl Lane {
         flushes: &mut watch::Receiver<usize>,
     ) -> Vec<Pending> {
         loop {
-            let hurry = *flushes.borrow_and_update() > 0 || self.late.is_some();
+            let hurry = *flushes.borrow_and_update() > 0 || self.is_late;
             match self.take(delivery, hurry) {
                 Taken::Batch(batch) => return batch,
                 Taken::Until(None) => self.changed.notified().await,

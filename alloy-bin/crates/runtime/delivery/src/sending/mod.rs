@@ -4,7 +4,6 @@
 //! | --- | --- |
 //! | `sender.rs`, `reader.rs` | the tasks of one log; reads the log and fills the lanes |
 //! | `tenant_lanes.rs` | the lanes and the memory of one tenant |
-//! | `late.rs` | records that are older than delivered ones of another member |
 //! | `lane.rs` | the queue of one request in flight |
 //! | `delivery.rs`, `sent.rs`, `backoff.rs` | delivers a batch; the result of a request; the back-off |
 //! | `search.rs` | sends a request in parts, if the endpoint does not take it whole |
@@ -21,7 +20,6 @@ pub(crate) mod client;
 pub(crate) mod delivery;
 pub(crate) mod endpoint_status;
 pub(crate) mod lane;
-mod late;
 #[cfg(feature = "otelcol")]
 pub(crate) mod otlp;
 pub(crate) mod pause;

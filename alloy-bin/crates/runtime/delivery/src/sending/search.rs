@@ -24,7 +24,6 @@ use self::quarantine::Suspicion;
 use super::backoff::Tries;
 use super::delivery::{Closing, Delivery, Refused, Sent};
 use super::lane::{Lane, Pending};
-use super::late::LateData;
 use crate::Rejection;
 use alloy_formats::telemetry::is_shared_lane;
 
@@ -179,15 +178,9 @@ impl<'a> Search<'a> {
     }
 
     /// Sends until no part is left, or the lane can make full requests again. Returns false if a record has become too
-    /// old, another member may send it now, or the endpoint takes no late data.
+    /// old, or another member may send it now.
     async fn send_parts(&mut self) -> Result<bool, Closing> {
         while self.has_next_part() || self.failing.has_stuck_items() {
-            let late = self.delivery.late_data(self.lane);
-            if let Some(refused) = late.and_then(LateData::known_refusal) {
-                let rest = Vec::from_iter(self.items.unsettled());
-                self.give_up(&rest, &refused).await;
-                return Ok(false);
-            }
             if self.tries.is_waiting() {
                 self.items.shrink();
                 let piece = &self.items.record(0).piece;
@@ -282,8 +275,7 @@ impl<'a> Search<'a> {
 
     async fn handle_refused(&mut self, part: Part, refused: &Refused) -> Result<(), Closing> {
         let is_too_large = refused.reason == Rejection::TooLarge && part.ids.len() > 1;
-        let late = self.delivery.late_data(self.lane);
-        if late.is_some_and(|late| late.handle_refusal(refused)) {
+        if self.delivery.is_late_as_a_whole(self.lane, refused) {
             self.give_up(&part.ids, refused).await;
         } else if part.is_known() && self.may_have_other_slots(&part, refused) {
             let halves = self.divide_by(&part.ids, |item| item.time_ms as u64, 2);

@@ -12,10 +12,10 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::lane::{Lane, Pending};
-use super::late::LateData;
 use super::sender::Sender;
 use crate::Piece;
 use alloy_formats::telemetry::lane_key;
+use alloy_ownership::internal::lock;
 
 /// Maximum number of records in the shared memory. The log's window is eight times as large.
 const IN_FLIGHT_MAX: usize = 8192;
@@ -143,12 +143,12 @@ impl TenantLanes {
         *last = Some(position);
         let lane = lane.get_or_insert_with(|| {
             let mut lane = Lane::default();
-            lane.late = is_late.then(LateData::default);
+            lane.is_late = is_late;
             let lane = Arc::new(lane);
             let log = self.log.clone();
             let own = lane.clone();
             let ended = self.ended.clone();
-            let mut tasks = self.tasks.lock().expect("no code panics while holding it");
+            let mut tasks = lock(&self.tasks);
             while tasks.try_join_next().is_some() {}
             tasks.spawn(alloy_system::essential(async move {
                 own.run(&log.delivery, log.flushes.subscribe(), ended).await

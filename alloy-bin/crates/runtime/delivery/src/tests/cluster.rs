@@ -633,10 +633,11 @@ async fn a_small_copy_grows_with_large_records() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn duplicates_cost_no_request_and_late_records_cost_one_unless_the_endpoint_takes_them() {
+async fn duplicates_cost_no_request_and_late_records_are_not_searched() {
     for takes_late_data in [false, true] {
         let mut world = World::new().await;
         world.policy = Policy::default().with_series();
+        world.options.batching.max_items = 100;
         let store = store::Store::of(&mut world).await;
         let one = member(&world, "one", None, DEFAULT).await;
         let two = member(&world, "two", Some(&one), DEFAULT).await;
