@@ -13,6 +13,8 @@ use super::world::{Host, SLOW_SENDER_MS, World};
 
 /// The interval at which the members are looked at.
 pub(crate) const LOOK_MS: Ms = 500;
+/// The longest back-off of an outbox.
+const BACKOFF_MS: Ms = 2000;
 
 /// A fault, and the work of the members that it has hit.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -275,6 +277,19 @@ impl World {
             .collect()
     }
 
+    /// Returns the time from which others deliver, and a member with this fault may not. If an outage has just ended, the
+    /// member may still be in its back-off.
+    fn undelivered_since(&self, fault: &Fault) -> Ms {
+        let outages = self
+            .run
+            .hits
+            .iter()
+            .filter(|hit| hit.fault.kind == Kind::Outage);
+        let mut ends = outages.map(|hit| hit.fault.end());
+        ends.find(|end| (*end..=end + BACKOFF_MS).contains(&fault.at))
+            .unwrap_or(fault.at)
+    }
+
     /// A member must not give up its keys for a fault that all share.
     fn check_abilities(&mut self) {
         let now = self.time.ms;
@@ -288,7 +303,7 @@ impl World {
                     fault.kind,
                     Kind::NoEndpoint | Kind::SlowSender | Kind::CutOff
                 ) && hosts.contains(&host)
-                    && fault.at + SLOW_SENDER_MS / 2 < now
+                    && self.undelivered_since(fault) + SLOW_SENDER_MS / 2 < now
             });
             if !has_reason {
                 broken.push(format!(
