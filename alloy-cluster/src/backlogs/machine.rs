@@ -77,7 +77,6 @@ pub struct Backlogs {
     recovery: Option<Recovery>,
     cut_off: CutOff,
     delivering_since: Option<Instant>,
-    first_delivered_at: Option<Instant>,
     outgoing: VecDeque<(NodeName, Bytes)>,
 }
 
@@ -159,7 +158,6 @@ impl Backlogs {
             recovery: None,
             cut_off: CutOff::default(),
             delivering_since: None,
-            first_delivered_at: None,
             outgoing: VecDeque::new(),
         }
     }
@@ -221,7 +219,6 @@ impl Backlogs {
     /// Sets whether the destination has taken this node's last request.
     pub fn set_delivering(&mut self, now: Instant, is_delivering: bool) {
         self.delivering_since = is_delivering.then(|| self.delivering_since.unwrap_or(now));
-        self.first_delivered_at = self.first_delivered_at.or(self.delivering_since);
     }
 
     /// Sends this node's backlog without delay to the members that lack it.
@@ -525,11 +522,7 @@ impl Backlogs {
             kept_for,
             backlog,
         } = member;
-        let mut until = now + awaited_for.min(self.wait);
-        if self.is_overtaken(now, &name, revision) {
-            until = now;
-            self.report_by(now);
-        }
+        let until = now + awaited_for.min(self.wait);
         match self.others.get_mut(&name) {
             // The sender waits for a backlog of which this node has the later report.
             Some(Other {
@@ -572,17 +565,6 @@ impl Backlogs {
                 self.changes += 1;
             }
         }
-    }
-
-    /// Returns true if this node first hears of the backlog of its own earlier process long after its first delivery.
-    /// Such a report comes from the disk of a member that was down, and a wait for it would save nothing.
-    fn is_overtaken(&self, now: Instant, name: &NodeName, revision: Revision) -> bool {
-        let has_delivered = self
-            .first_delivered_at
-            .is_some_and(|at| now >= at + MEMBER_TIMEOUT);
-        has_delivered
-            && !self.others.contains_key(name)
-            && *name == superseded_name(&self.me, revision)
     }
 
     fn as_absent(&self, now: Instant, name: &NodeName, other: &Other) -> Absent {
