@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use crate::timeouts::{RETRY_INTERVAL, TICK};
+use crate::timeouts::RETRY_INTERVAL;
 use crate::{Node, NodeName, View};
 
 /// The version of the protocol from which on members report their backlogs.
@@ -11,6 +11,8 @@ pub(super) const SINCE_VERSION: u8 = 3;
 /// The most bytes of reports per second, to all members together. Five members with 10,000 keys each then report
 /// every 160 ms.
 const BYTES_PER_SECOND: f64 = 4e6;
+/// The shortest time between two changed reports. After a split, two backlogs of a key take turns at this pace.
+const PAUSE_MIN: Duration = Duration::from_millis(25);
 /// The longest absence from the view after which a member's last answer still counts. The member has not noticed such an
 /// absence, so it does not answer again.
 const SHORT_ABSENCE: Duration = Duration::from_secs(2);
@@ -112,7 +114,8 @@ impl Peers {
 
     /// Notes that reports of this total size were sent.
     pub(super) fn handle_sent(&mut self, now: Instant, bytes: usize) {
-        self.next_report = now + TICK.max(Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND));
+        self.next_report =
+            now + PAUSE_MIN.max(Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND));
     }
 
     /// Notes that a member has the report `received`, while `sequence` is the newest.

@@ -628,6 +628,10 @@ impl Dispatcher {
         for log in self.logs.values_mut() {
             if let Some(stamp_ms) = log.note_delivered(&mut self.context.backlogs.marks) {
                 self.health.handle_delivered(now_ms, overdue(stamp_ms));
+                // Logs with records of the same keys take turns, and the next turn begins with a report.
+                if log.gate.is_holding() && log.gate.sent().next().is_none() {
+                    self.reports.hurry();
+                }
             }
         }
         let oldest_ms = self.logs.values().filter_map(SentLog::oldest_sent_ms).min();

@@ -35,6 +35,11 @@ impl Reports {
         self.confirmed >= announcement
     }
 
+    /// Lets the next round begin without a pause.
+    pub(super) fn hurry(&mut self) {
+        self.next_round = None;
+    }
+
     /// Abandons the running round, which does not know a new log.
     pub(super) fn restart_round(&mut self) {
         self.round = None;
