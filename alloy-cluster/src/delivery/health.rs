@@ -162,7 +162,7 @@ impl Health {
             self.stuck_for = Duration::ZERO;
             self.lowest = overdue;
         } else {
-            let Some(delay) = delay_of_others(context) else {
+            let Some(delay) = delay_of_others(context, overdue) else {
                 self.lowest = overdue;
                 return;
             };
@@ -187,13 +187,14 @@ impl Health {
     }
 }
 
-/// Returns the median delay of the members that deliver on time, or `None` if none does.
-fn delay_of_others(context: &Context) -> Option<Duration> {
+/// Returns the median delay of the members that deliver on time, or `None` if none does. A delivery from before this member's
+/// oldest record was due does not count, because an outage may have begun in between.
+fn delay_of_others(context: &Context, overdue: Duration) -> Option<Duration> {
     let mut delays = Vec::new();
     for (_, other) in context.backlogs.present() {
         let Some(pace) = other.pace else { continue };
         let age_ms = other.stamp_at(context.now).saturating_sub(pace.on_time_ms);
-        if other.is_able && Duration::from_millis(age_ms) < DELIVERY_AGE_MAX {
+        if other.is_able && Duration::from_millis(age_ms) < DELIVERY_AGE_MAX.min(overdue) {
             delays.push(Duration::from_millis(pace.delay_ms).min(ANSWER_TIMEOUT));
         }
     }
