@@ -277,6 +277,8 @@ impl<'a> Search<'a> {
         let is_too_large = refused.reason == Rejection::TooLarge && part.ids.len() > 1;
         if self.delivery.is_late_as_a_whole(self.lane, refused) {
             self.give_up(&part.ids, refused).await;
+            // The other parts go back to the lane, which sends them together.
+            self.parts.clear();
         } else if part.is_known() && self.may_have_other_slots(&part, refused) {
             let halves = self.divide_by(&part.ids, |item| item.time_ms as u64, 2);
             self.split(&part, halves.unwrap_or_default(), Cause::Refusal);

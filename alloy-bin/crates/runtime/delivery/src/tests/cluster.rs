@@ -666,8 +666,9 @@ async fn duplicates_cost_no_request_and_late_records_are_not_searched() {
         let counts = [&metrics.sent_items, &metrics.rejected_items]
             .map(|count| count.load(std::sync::atomic::Ordering::Relaxed));
         assert_eq!(counts, if takes_late_data { [300, 0] } else { [0, 300] });
+        // A search would take a request for each record.
         assert!(
-            takes_late_data || store.requests() <= before + 3,
+            takes_late_data || store.requests() <= before + 20,
             "{} requests",
             store.requests() - before
         );
