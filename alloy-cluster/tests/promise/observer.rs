@@ -5,12 +5,15 @@ use std::collections::BTreeSet;
 use alloy_cluster::delivery::Inability;
 use alloy_cluster::{Activity, Contact, Key};
 
-use super::history::{Item, KEYS};
+use super::history::{Item, KEYS, Ms};
 use super::member::Member;
 use super::run::{Adoption, Hit, Host, Restart, SLOW_SENDER_MS, Wait};
 use super::schedule::{Fault, Kind};
 use super::times::{ABSENCE_MS, DETECTION_MS};
 use super::world::World;
+
+/// The longest back-off of an outbox.
+const BACKOFF_MS: Ms = 2000;
 
 impl World {
     pub(crate) fn note_hit(&mut self, fault: Fault, hosts: &[Host]) {
@@ -211,6 +214,19 @@ impl World {
             .collect()
     }
 
+    /// Returns the time from which others deliver, and a member with this fault may not. If an outage has just ended, the
+    /// member may still be in its back-off.
+    fn undelivered_since(&self, fault: &Fault) -> Ms {
+        let outages = self
+            .run
+            .hits
+            .iter()
+            .filter(|hit| hit.fault.kind == Kind::Outage);
+        let mut ends = outages.map(|hit| hit.fault.end());
+        ends.find(|end| (*end..=end + BACKOFF_MS).contains(&fault.at))
+            .unwrap_or(fault.at)
+    }
+
     /// A member must not give up its keys for a fault that all share.
     fn check_abilities(&mut self) {
         let now = self.time.ms;
@@ -224,7 +240,7 @@ impl World {
                     fault.kind,
                     Kind::NoEndpoint | Kind::SlowSender | Kind::CutOff
                 ) && hosts.contains(&host)
-                    && fault.at + SLOW_SENDER_MS / 2 < now
+                    && self.undelivered_since(fault) + SLOW_SENDER_MS / 2 < now
             });
             if !has_reason {
                 broken.push(format!(

@@ -7,6 +7,8 @@ pub(crate) mod placement;
 mod rollout;
 pub(crate) mod survey;
 
+use std::sync::{Mutex, MutexGuard};
+
 pub use alloy_cluster::{delivery, timeouts};
 pub use announcement::{Decision, Stage, Status};
 pub use handover_only::{is_handover_only, set_handover_only};
@@ -14,3 +16,11 @@ pub use key_changes::KeyChanges;
 pub use placement::Placement;
 pub use rollout::{Beginning, Rollout, Verdict};
 pub use survey::{KeyCount, Preview};
+
+/// Locks a mutex.
+///
+/// # Panics
+/// A thread has panicked while it held the lock.
+pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("no code panics while holding it")
+}

@@ -11,11 +11,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::backoff::Tries;
 use super::delivery::Delivery;
-use super::late::LateData;
 use super::search::Quarantine;
 use crate::cluster::file_order::FileOrder;
 use crate::{Clear, Piece};
 use alloy_formats::Part;
+use alloy_ownership::internal::lock;
 
 /// A record that is being sent, or a part of one.
 pub(crate) struct Pending {
@@ -82,8 +82,8 @@ pub(crate) struct Lane {
     queue: Mutex<Queue>,
     changed: Notify,
     quarantine: Mutex<Quarantine>,
-    /// Set if all records of the lane are late.
-    pub(crate) late: Option<LateData>,
+    /// True if all records of the lane are behind the high-water marks of their keys.
+    pub(crate) is_late: bool,
 }
 
 #[derive(Default)]
@@ -95,13 +95,13 @@ struct Queue {
 
 impl Lane {
     pub(crate) fn push(&self, pending: Pending) {
-        self.queue().records.push_back(pending);
+        lock(&self.queue).records.push_back(pending);
         self.changed.notify_one();
     }
 
     /// Sends the queued records without waiting for a request to fill up.
     pub(crate) fn hurry(&self) {
-        let mut queue = self.queue();
+        let mut queue = lock(&self.queue);
         if !queue.is_due && !queue.records.is_empty() {
             queue.is_due = true;
             self.changed.notify_one();
@@ -109,7 +109,7 @@ impl Lane {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.queue().records.is_empty()
+        lock(&self.queue).records.is_empty()
     }
 
     /// Removes the records of the next request without waiting for more. Only the lane's own task may call this.
@@ -122,7 +122,7 @@ impl Lane {
 
     /// Returns records to the front of the queue.
     pub(crate) fn put_back(&self, records: Vec<Pending>) {
-        let mut queue = self.queue();
+        let mut queue = lock(&self.queue);
         records
             .into_iter()
             .rev()
@@ -130,9 +130,7 @@ impl Lane {
     }
 
     pub(crate) fn quarantine(&self) -> MutexGuard<'_, Quarantine> {
-        self.quarantine
-            .lock()
-            .expect("no code panics while holding it")
+        lock(&self.quarantine)
     }
 
     /// Sends the records that arrive until `ended` is cancelled. `flushes` is the number of callers that wait until
@@ -195,7 +193,7 @@ impl Lane {
         flushes: &mut watch::Receiver<usize>,
     ) -> Vec<Pending> {
         loop {
-            let hurry = *flushes.borrow_and_update() > 0 || self.late.is_some();
+            let hurry = *flushes.borrow_and_update() > 0 || self.is_late;
             match self.take(delivery, hurry) {
                 Taken::Batch(batch) => return batch,
                 Taken::Until(None) => self.changed.notified().await,
@@ -208,17 +206,13 @@ impl Lane {
         }
     }
 
-    fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().expect("no code panics while holding it")
-    }
-
     fn take(&self, delivery: &Delivery, hurry: bool) -> Taken {
         let batching = &delivery.options.batching;
         let items_max = batching.max_items.min(delivery.client.size.items_max());
         let Queue {
             records: queue,
             is_due,
-        } = &mut *self.queue();
+        } = &mut *lock(&self.queue);
         let Some(oldest) = queue.front() else {
             return Taken::Until(None);
         };
