@@ -25,7 +25,7 @@ pub(crate) struct Evidence {
     pub(crate) runs: BTreeMap<Stream, Run>,
     /// The pages that were served, by their numbers.
     pub(crate) scrapes: Vec<Scrape>,
-    /// The stored samples of the first endpoint for the series `answer`, `up` and `generation`.
+    /// The samples that the first endpoint has stored.
     pub(crate) stored: Vec<(Step, Sample)>,
     /// The samples of the requests that the first endpoint has refused.
     pub(crate) refused: Vec<(Step, Sample)>,
@@ -106,9 +106,7 @@ impl Evidence {
             ("orders_total", Some(sum)) => self.note_sum(step, &sample, sum),
             _ => {}
         }
-        if stream == Stream::Samples
-            && ["answer", "up", "generation"].contains(&sample.series.name.as_str())
-        {
+        if stream == Stream::Samples {
             self.stored.push((step, sample));
         }
     }

@@ -9,7 +9,6 @@ use crate::promise::schedule::Kind;
 use crate::promise::times::LAST_MS;
 
 /// A scrape has two samples of the page and five about itself. It can also have a marker and the invalid series.
-const SCRAPE_SAMPLES_MIN: u64 = 7;
 const SCRAPE_SAMPLES_MAX: u64 = 10;
 const STORE: &str = "prometheus.remote_write.store";
 const MIRROR: &str = "prometheus.remote_write.mirror";
@@ -25,7 +24,7 @@ pub(crate) fn check(evidence: &Evidence, verdict: &mut Verdict) {
             }
         }
         let late = late_samples(losses);
-        let least = refused_for_good(evidence, *process, losses) * SCRAPE_SAMPLES_MIN;
+        let least = refused_for_good(evidence, *process, losses);
         let all: u64 = losses
             .counts
             .iter()
@@ -79,34 +78,40 @@ fn late_samples(losses: &Losses) -> u64 {
     of("out_of_order").unwrap_or(0) + of("duplicate").unwrap_or(0)
 }
 
-/// Returns the number of slots that the endpoint has refused to this process, and never got. The process has heard the answer
-/// and had the time to search, unless a fault has hit it.
+/// Returns the number of samples that the endpoint has refused to this process and never got, in slots that it lacks. The
+/// process has heard the answer and had the time to search, unless a fault has hit it.
 fn refused_for_good(evidence: &Evidence, process: Process, losses: &Losses) -> u64 {
     let run = &evidence.runs[&Stream::Samples];
-    let mut slots = BTreeSet::new();
+    let mut scrapes = BTreeSet::new();
+    let mut samples = BTreeSet::new();
     for (step, sample) in evidence
         .refused
         .iter()
         .filter(|(step, _)| step.by == process)
     {
-        let Some(number) = sample.value().filter(|_| sample.series.name == "answer") else {
-            continue;
-        };
-        let item = evidence.scrapes[number as usize].item;
         let is_disturbed = run.hits.iter().any(|hit| {
             let concerns_it = hit.fault.kind.is_of_endpoint() || hit.processes.contains(&process);
             concerns_it && hit.fault.at <= step.at + LAST_MS && step.at <= hit.last_effect()
         });
-        let is_lost = run
-            .history
-            .items
-            .get(&item)
-            .is_some_and(|life| life.stored.is_empty());
-        if is_lost && !is_disturbed && step.at + LAST_MS < losses.at {
-            slots.insert(item);
+        if is_disturbed || losses.at <= step.at + LAST_MS {
+            continue;
+        }
+        samples.insert((&sample.series, sample.time_ms));
+        if let Some(number) = sample.value().filter(|_| sample.series.name == "answer") {
+            let life = run
+                .history
+                .items
+                .get(&evidence.scrapes[number as usize].item);
+            if life.is_some_and(|life| life.stored.is_empty()) {
+                scrapes.insert((sample.series.target, sample.time_ms));
+            }
         }
     }
-    slots.len() as u64
+    for (_, sample) in &evidence.stored {
+        samples.remove(&(&sample.series, sample.time_ms));
+    }
+    samples.retain(|(series, time_ms)| scrapes.contains(&(series.target, *time_ms)));
+    samples.len() as u64
 }
 
 /// Returns an upper bound of the samples that are lost as late: those of the scrapes that are not stored, and those that the
