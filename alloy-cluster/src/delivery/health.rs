@@ -162,8 +162,13 @@ impl Health {
             self.stuck_for = Duration::ZERO;
             self.lowest = overdue;
         } else {
-            let Some(delay) = delay_of_others(context, overdue) else {
+            let Some(delay) = delay_of_others(context) else {
                 self.lowest = overdue;
+                // The others are late, too, so the time so far was the beginning of a fault that all share.
+                let mut others = context.backlogs.present();
+                if others.any(|(_, other)| !other.is_able && !other.has_given_up) {
+                    self.stuck_for = Duration::ZERO;
+                }
                 return;
             };
             // A step of the clock, a stall or an adopted log raises the age at once.
@@ -187,14 +192,13 @@ impl Health {
     }
 }
 
-/// Returns the median delay of the members that deliver on time, or `None` if none does. A delivery from before this member's
-/// oldest record was due does not count, because an outage may have begun in between.
-fn delay_of_others(context: &Context, overdue: Duration) -> Option<Duration> {
+/// Returns the median delay of the members that deliver on time, or `None` if none does.
+fn delay_of_others(context: &Context) -> Option<Duration> {
     let mut delays = Vec::new();
     for (_, other) in context.backlogs.present() {
         let Some(pace) = other.pace else { continue };
         let age_ms = other.stamp_at(context.now).saturating_sub(pace.on_time_ms);
-        if other.is_able && Duration::from_millis(age_ms) < DELIVERY_AGE_MAX.min(overdue) {
+        if other.is_able && Duration::from_millis(age_ms) < DELIVERY_AGE_MAX {
             delays.push(Duration::from_millis(pace.delay_ms).min(ANSWER_TIMEOUT));
         }
     }
