@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use alloy_cluster::delivery::Inability;
-use alloy_cluster::{Activity, Contact, Key};
+use alloy_cluster::{Activity, Contact};
 
 use super::history::{Item, KEYS, Ms};
 use super::member::Member;
