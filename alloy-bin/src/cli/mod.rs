@@ -320,6 +320,7 @@ mod tests {
                 ["lan", "wan"],
                 ["alloy", "promtail"],
                 [":1", ":2"],
+                ["a:1", "a:2"],
                 ["1GiB", "2GiB"],
             ];
             let pairs = pairs.map(|values| values.map(|value| format!("--{name}={value}")));

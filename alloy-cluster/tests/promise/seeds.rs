@@ -41,7 +41,7 @@ pub(crate) trait Simulation {
                 println!("{schedule}{}", describe(&verdict.violations));
                 continue;
             }
-            self.print_failure(&schedule);
+            self.print_failure(&schedule, &self.violations(&schedule));
         }
         println!("{} seeds: {totals}", seeds.len());
         assert!(failed.is_empty(), "these seeds fail: {failed:?}");
@@ -60,18 +60,18 @@ pub(crate) trait Simulation {
             let verdict = self.verdict(&schedule);
             println!("seed {}:{}", schedule.seed, verdict.totals);
             if !verdict.violations.is_empty() {
-                self.print_failure(&schedule);
+                self.print_failure(&schedule, &verdict.violations);
                 failures += 1;
             }
         }
         assert_eq!(failures, 0, "the schedules above fail");
     }
 
-    fn print_failure(&self, schedule: &Schedule) {
+    fn print_failure(&self, schedule: &Schedule, violations: &[String]) {
         if std::env::var_os("PROMISE_TRACE").is_some() {
             self.trace(schedule);
         }
-        println!("{schedule}{}", describe(&self.violations(schedule)));
+        println!("{schedule}{}", describe(violations));
     }
 }
 
