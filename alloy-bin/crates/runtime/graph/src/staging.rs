@@ -35,7 +35,7 @@ const IN_PROGRESS: Fault = Fault::notice(
 const BLOCKED: Fault = Fault::warning(
     "Rollout blocked",
     "the members have had different files for five minutes",
-    "Give all members the same files, or load this member's on all with `alloy reload --force`.",
+    "Give all members the same files, or load this member's on all with `alloy reload --force`. If the files are meant to differ, remove --config.staged-rollout: with it, all members run the same ones.",
 );
 const REFUSED: Fault = Fault::error(
     "Rollout refused",

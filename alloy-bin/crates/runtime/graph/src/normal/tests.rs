@@ -274,6 +274,16 @@ fn a_job_that_a_later_rule_drops_is_named_and_fails() {
 }
 
 #[test]
+fn a_source_of_lines_that_a_later_filter_drops_for_a_while_passes() {
+    let mut bench = Bench::of_lines();
+    bench.reading.attempts[0].0 = Measure::Arrived;
+    bench.run(30, 3, 3);
+    bench.reload(Purpose::Change, Effect::Receivers);
+    bench.run(80, 3, 0);
+    assert_eq!(bench.verdict(), Some(Verdict::Passed));
+}
+
+#[test]
 fn a_changed_receiver_that_goes_silent_is_named_and_passes_unless_it_was_quiet_before() {
     for (pause_s, expected) in [
         (0, vec![(Severity::Warning, "Source silent")]),

@@ -59,7 +59,9 @@ impl Trial {
             let is_new = !self.collapsed_before.contains(&measure);
             history.stopped(now, &measure).filter(|_| is_new)
         };
-        if let Some(why) = stopped(Measure::Passed).or_else(|| stopped(Measure::Arrived)) {
+        // Each scrape has the same series. The next lines or spans of a source may differ from the dropped ones.
+        let dropped_scrapes = || reading.interval.and_then(|_| stopped(Measure::Arrived));
+        if let Some(why) = stopped(Measure::Passed).or_else(dropped_scrapes) {
             return Some(Failure::Drops(why));
         }
         if self
