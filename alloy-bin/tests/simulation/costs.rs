@@ -10,6 +10,7 @@ use crate::promise::run::{Hit, Run};
 use crate::promise::schedule::Kind;
 use crate::promise::times::{DETECTION_MS, LAST_MS, PAUSE_MS, TAKEOVER_MS};
 use crate::store::is_of_dead_shard;
+use crate::targets::GROUP_MS;
 
 /// The number of members that save the position of a shared file.
 const POSITION_HOLDERS: usize = 3;
@@ -64,13 +65,12 @@ fn of_samples(run: &Run) -> Vec<Budget> {
         .iter()
         .filter(|hit| hit.fault.kind == Kind::WrongClock)
     {
-        // A member whose clock is set leaves out the next slot.
-        let next = hit
-            .keys
-            .iter()
-            .filter(|key| **key < TARGETS)
-            .filter_map(|key| Item::latest(*key, hit.fault.at + SLOT_MS));
-        budgets.push(budget(Harm::Missed, next.collect()));
+        // A member whose clock is set leaves out the next scrape, which can begin a moment after its slot.
+        for &key in hit.keys.range(..TARGETS) {
+            let times = [hit.fault.at + SLOT_MS - GROUP_MS, hit.fault.at + SLOT_MS];
+            let next = times.into_iter().filter_map(|at| Item::latest(key, at));
+            budgets.push(budget(Harm::Missed, next.collect()).at_most(1));
+        }
         // A new owner whose clock is ahead scrapes at once, because the slot is a new one by its clock.
         let moved = items(run, |item| {
             let steps = &run.history.items[&item].accepted;

@@ -13,6 +13,16 @@ use crate::promise::times::{LAST_MS, TAKEOVER_MS};
 use crate::targets::{generation, removal};
 
 pub(crate) fn check(evidence: &Evidence, verdict: &mut Verdict) {
+    let run = &evidence.runs[&Stream::Samples];
+    // An endpoint with an out-of-order window would store the refused samples, too.
+    for (step, sample) in evidence.stored.iter().chain(&evidence.refused) {
+        let is_down = sample.series.name == "up" && sample.value() == Some(0);
+        if is_down && !may_be_down(run, sample.time_ms) {
+            verdict
+                .violations
+                .push(format!("FalseDown: {sample:?} in {step:?}"));
+        }
+    }
     for key in 0..TARGETS {
         check_up(evidence, key, verdict);
         check_generations(evidence, key, verdict);
@@ -32,11 +42,6 @@ fn check_up(evidence: &Evidence, key: Key, verdict: &mut Verdict) {
             verdict
                 .violations
                 .push(format!("FalseMarker: {sample:?} in {step:?}"));
-        }
-        if sample.value() == Some(0) && !may_be_down(run, sample.time_ms) {
-            verdict
-                .violations
-                .push(format!("FalseDown: {sample:?} in {step:?}"));
         }
     }
     if let Some(at) = removed {

@@ -15,7 +15,7 @@ use crate::world::{Host, World};
 /// The number of slots for which a series `generation` exists.
 const GENERATION_SLOTS: u64 = 4;
 /// The time by which a scrape may come after its slot, because the agent begins scrapes in groups.
-const GROUP_MS: Ms = 500;
+pub(crate) const GROUP_MS: Ms = 500;
 
 /// The time of each target's first slot.
 static OFFSETS: OnceLock<Vec<Ms>> = OnceLock::new();
