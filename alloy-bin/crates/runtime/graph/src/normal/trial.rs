@@ -26,7 +26,7 @@ pub(super) enum Failure {
     Drops(String),
     /// All its scrapes fail on this member.
     Misses(String),
-    /// It is unhealthy, delivers nothing, or has lost all targets.
+    /// The component is unhealthy, delivers nothing, or has lost all targets.
     Fails(String),
 }
 
