@@ -103,6 +103,20 @@ impl Hit {
         self.overlaps(run) && (self.lacks_copy || self.loses_holder(run))
     }
 
+    /// Returns the time from which the fault takes back the notes of deliveries. A slow disk has not synced them.
+    fn unsynced_since(&self, run: &Run) -> Ms {
+        let at = self.fault.at;
+        let slow = run.hits.iter().find(|other| {
+            other.fault.kind == Kind::SlowDisk
+                && other.hosts == self.hosts
+                && (other.fault.at..=other.fault.end()).contains(&at)
+        });
+        match slow {
+            Some(slow) if self.fault.kind == Kind::PowerFailure => slow.fault.at,
+            _ => at,
+        }
+    }
+
     /// Returns the undelivered items that the members may have had when they were hit.
     pub(crate) fn backlog(&self, run: &Run) -> Vec<Item> {
         let is_theirs = |item: &Item| {
@@ -166,7 +180,20 @@ fn of_fault(hit: &Hit, run: &Run) -> Vec<Budget> {
             due(hit.keys.clone(), at - LAST_MS..=end + LAST_MS),
         )),
         // The records that find the disk full are written when it has room again.
-        Kind::FullDisk => budgets.extend(of_death(hit, run, at + ROW_MS)),
+        Kind::FullDisk => {
+            let lives = run.history.items.values();
+            let steps = lives.flat_map(|life| &life.accepted);
+            let writes = steps.filter(|step| step.at >= at && hit.processes.contains(&step.by));
+            let first_write = writes
+                .map(|step| step.at)
+                .min()
+                .filter(|first| *first <= end);
+            budgets.extend(of_death(
+                hit,
+                run,
+                first_write.unwrap_or(at).max(at + ROW_MS),
+            ));
+        }
         _ => {}
     }
     budgets
@@ -181,7 +208,12 @@ fn of_death(hit: &Hit, run: &Run, until: Ms) -> Vec<Budget> {
     let answer_ms = if is_endpoint_slow { SLOW_ANSWER_MS } else { 0 };
     let mut last = accepted(run, &hit.processes, at - LAST_MS..=until);
     last.retain(|item| was_waiting(run, *item, at));
-    let sent = stored(run, &hit.processes, at - LAST_MS - answer_ms..=until + 10);
+    let unsynced_since = hit.unsynced_since(run);
+    let sent = stored(
+        run,
+        &hit.processes,
+        unsynced_since - LAST_MS - answer_ms..=until + 10,
+    );
     let mut budgets = vec![
         // The progress of a feed is never ahead of the rows that are safe.
         Budget::new(
@@ -195,7 +227,12 @@ fn of_death(hit: &Hit, run: &Run, until: Ms) -> Vec<Budget> {
         Budget::new(Harm::Doubled, sent),
         Budget::new(Harm::Reordered, last),
     ];
-    if hit.exposes_backlog(run) || hit.overlaps(run) && hit.fault.kind == Kind::PowerFailure {
+    // The confirmation of a member that returns can overtake the news that its copy is adopted.
+    let returns_to_late_messages = run.hits.iter().any(|Hit { fault, .. }| {
+        fault.kind == Kind::LateMessages && (fault.at..=fault.end()).contains(&hit.fault.end())
+    });
+    let loses_power = hit.overlaps(run) && hit.fault.kind == Kind::PowerFailure;
+    if hit.exposes_backlog(run) || loses_power || returns_to_late_messages {
         budgets.push(Budget::new(Harm::Doubled, sent_from_backlogs(hit, run)));
     }
     if hit.exposes_backlog(run) {

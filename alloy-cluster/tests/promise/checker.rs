@@ -191,9 +191,12 @@ impl Checker<'_> {
                 (step.at > due + TAKEOVER_MS).into(),
                 (limit > due + TAKEOVER_MS).into(),
             );
-            // Nothing overtakes an end marker. So one that counts as lost with its member arrives when that is back.
-            let is_marker = history.marker(key) == Some(*item);
-            if step.at > limit && !(is_marker && self.take(Harm::Lost, *item)) {
+            // Nothing overtakes the last items of a target that ends before it has a new owner. So one that counts as lost
+            // with its member arrives when that is back.
+            let is_last = history
+                .marker(key)
+                .is_some_and(|marker| marker == *item || marker.due() + TAKEOVER_MS <= limit);
+            if step.at > limit && !(is_last && self.take(Harm::Lost, *item)) {
                 self.verdict.violations.push(format!(
                     "Late: key {key} has nothing after {} until {step:?}, instead of {limit}",
                     before.due()

@@ -75,6 +75,7 @@ impl World {
             let has_state_in_reach = self.members().any(|(other, member)| {
                 let is_seen = me.parts.swim.view().member(&member.node.name).is_some();
                 is_seen
+                    && other != host
                     && !self.is_cut(other, host)
                     && self.machines[other].stalled.is_none()
                     && !self.is_cut(host, other)

@@ -89,6 +89,18 @@ impl World {
     pub(crate) fn simulate(schedule: &Schedule, new_jobs: NewJobs) -> Run {
         let mut world = World::new(schedule, new_jobs);
         world.run_until(END);
+        // The wait for a member that is gone can outlast the schedule. The rule for delays judges its length.
+        let longest_wait_ms = world.options.backlog_wait.as_millis() as Ms;
+        for end in (END..END + longest_wait_ms).step_by(20_000) {
+            if !world.waits_for_absent_member() {
+                break;
+            }
+            world.run_until(end + 20_000);
+        }
+        if world.time.ms > END {
+            // Copies are deleted a few seconds after the last record.
+            world.run_until(world.time.ms + 20_000);
+        }
         world.finish()
     }
 
@@ -455,6 +467,14 @@ impl World {
                 )))
             );
         }
+    }
+
+    fn waits_for_absent_member(&self) -> bool {
+        let mut members = self.machines.iter().flat_map(|machine| &machine.member);
+        members.any(|member| {
+            let mut others = member.parts.outbox.dispatcher().backlogs().statuses();
+            others.any(|other| other.is_gone && other.is_awaited)
+        })
     }
 
     fn finish(mut self) -> Run {
