@@ -158,11 +158,9 @@ impl Copies {
         self.note_ended(id);
     }
 
-    /// Adopts and deletes the copies for which it is time. `is_informed` is true if this member can rely on its view, and
-    /// knows the outcomes that the others know.
-    pub(super) fn advance(&mut self, context: &mut Context, room: Room, is_informed: bool) {
+    /// Adopts and deletes the copies for which it is time. `may_adopt` concerns those whose owners are gone.
+    pub(super) fn advance(&mut self, context: &mut Context, room: Room, may_adopt: bool) {
         let now = context.now;
-        let may_adopt = is_informed && !context.is_leaving(&context.me);
         for id in self.by_id.keys().copied().collect::<Vec<CopyId>>() {
             let lacks_room = !room.is_writable || !self.fits(room, 0, KEEP_PERCENT);
             let Some(copy) = self.by_id.get_mut(&id) else {

@@ -524,6 +524,12 @@ impl Dispatcher {
             || self.contact == Contact::Starting && !self.expects_members
     }
 
+    /// Returns a number that tells two owners apart which start from one state, as on the sides of a split. The same
+    /// event can start both in one millisecond, so the time alone is not enough.
+    pub(super) fn new_epoch(&mut self, now: Instant) -> u64 {
+        self.stamp(now) + self.context.random() % 1000
+    }
+
     pub(super) fn view(&self) -> &View {
         &self.context.view
     }
@@ -634,14 +640,18 @@ impl Dispatcher {
                 }
             }
         }
-        let oldest_ms = self.logs.values().filter_map(SentLog::oldest_sent_ms).min();
+        // Records that wait for the reports of the members say nothing about the destination.
+        let is_ready = self.context.backlogs.is_ready();
+        let sent = self.logs.values().filter(|_| is_ready);
+        let oldest_ms = sent.filter_map(SentLog::oldest_sent_ms).min();
         self.health.advance(
             &mut self.context,
             oldest_ms.map(overdue).unwrap_or_default(),
         );
         if self.is_empty() {
             self.context.backlogs.marks.forget_other_runs();
-        } else if oldest_ms.is_none()
+        } else if is_ready
+            && oldest_ms.is_none()
             && self
                 .context
                 .backlogs
@@ -707,7 +717,11 @@ impl Dispatcher {
     fn advance_copies(&mut self) {
         let is_informed = self.context.backlogs.is_ready();
         if let Some(room) = self.room().filter(|_| !self.copies.is_empty()) {
-            let may_adopt = is_informed && !self.lone_start.is_alone();
+            // A member that leaves would take the copy with it, so it adopts as long as it can pass the records on.
+            let is_staying = !self.context.is_leaving(&self.context.me);
+            let can_pass_on = self.has_heirs() && !(self.is_handing_over && self.is_empty());
+            let may_adopt =
+                is_informed && !self.lone_start.is_alone() && (is_staying || can_pass_on);
             self.copies.advance(&mut self.context, room, may_adopt);
         }
         let now = self.context.now;

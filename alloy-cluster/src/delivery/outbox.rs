@@ -320,6 +320,8 @@ impl Outbox {
     /// until it may, or until the key stops.
     pub fn is_key_new(&mut self, now: Instant, status: &KeyStatus) -> bool {
         self.unknown
+            .set_members(now, self.dispatcher.view().members().len());
+        self.unknown
             .is_new(now, status, self.dispatcher.has_contact())
     }
 
@@ -332,8 +334,8 @@ impl Outbox {
         recovery: Recovery,
     ) -> u64 {
         self.forget_key(key);
-        self.sources
-            .start(key, checkpoint, recovery, self.dispatcher.stamp(now));
+        let epoch = self.dispatcher.new_epoch(now);
+        self.sources.start(key, checkpoint, recovery, epoch);
         self.sources.header(key).epoch
     }
 

@@ -27,8 +27,9 @@ pub struct Outgoing {
     ///
     /// The sequence and the epoch are 0 in a pipeline that does not come from `Pipeline::builder`.
     pub sequence: u64,
-    /// The number of the job's start that has appended the record: its time in milliseconds since 1970, but always above the
-    /// epoch from which it continues. After a split, records of a lower epoch can follow those of a higher one.
+    /// The number of the job's start that has appended the record: its time in milliseconds since 1970 plus up to
+    /// a second, but always above the epoch from which it continues. After a split, records of a lower epoch can follow
+    /// those of a higher one.
     pub epoch: u64,
 }
 

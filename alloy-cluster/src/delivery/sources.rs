@@ -57,10 +57,9 @@ impl Sources {
         key: Key,
         mut checkpoint: Checkpoint,
         recovery: Recovery,
-        stamp_ms: u64,
+        epoch: u64,
     ) {
-        // The time tells two owners apart that start from one state, as on the sides of a split.
-        checkpoint.epoch = stamp_ms.max(checkpoint.epoch + 1);
+        checkpoint.epoch = epoch.max(checkpoint.epoch + 1);
         checkpoint.delivered = checkpoint.delivered.max(checkpoint.sequence);
         self.events
             .push_back(KeyEvent::Progress(key, checkpoint.encode()));

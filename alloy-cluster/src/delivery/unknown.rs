@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use crate::members::contact::VIEW_RECOVERY;
 use crate::timeouts::{ABSENCE_TIMEOUT, MEMBER_TIMEOUT};
 use crate::{Key, KeyStatus};
 
@@ -11,6 +12,8 @@ pub(super) struct UnknownKeys {
     /// The time from which each key counts as new.
     new_at: BTreeMap<Key, Instant>,
     members: usize,
+    /// The time until which further members may follow the last one that has joined the view.
+    growing_until: Option<Instant>,
 }
 
 impl UnknownKeys {
@@ -30,7 +33,7 @@ impl UnknownKeys {
         if !has_contact || status.misplaced_since.is_some() {
             *new_at = (now + wait.max(MEMBER_TIMEOUT)).max(*new_at);
         }
-        now >= *new_at
+        now >= *new_at && self.growing_until.is_none_or(|until| now >= until)
     }
 
     /// Notes the size of the view. A member that is gone may have had the states that are still unknown.
@@ -39,6 +42,8 @@ impl UnknownKeys {
             for new_at in self.new_at.values_mut() {
                 *new_at = now + ABSENCE_TIMEOUT;
             }
+        } else if members > self.members.max(1) {
+            self.growing_until = Some(now + VIEW_RECOVERY);
         }
         self.members = members;
     }
