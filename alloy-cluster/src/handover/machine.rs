@@ -102,6 +102,13 @@ impl Handover {
         self.table.prefer_handed_states();
     }
 
+    /// Makes a key continue from the state of a second owner if that has a later time, as when the sides of a split meet
+    /// and the other side's clock is ahead.
+    #[doc(hidden)]
+    pub fn prefer_later_states(&mut self, time_of: fn(&[u8]) -> Option<i64>) {
+        self.table.time_of = time_of;
+    }
+
     /// Sets all keys of the group in the whole cluster, as far as this node knows them. Removed keys are stopped,
     /// and their states are kept for `forget_after`.
     pub fn set_keys(&mut self, now: Instant, keys: impl IntoIterator<Item = Key>) {

@@ -48,6 +48,8 @@ pub(super) struct Table {
     events: VecDeque<Event>,
     stats: HandoverStats,
     prefers_handed_states: bool,
+    /// Reads the time in a state, if states have one.
+    pub(super) time_of: fn(&[u8]) -> Option<i64>,
 }
 
 impl Table {
@@ -66,6 +68,7 @@ impl Table {
             events: VecDeque::new(),
             stats: HandoverStats::default(),
             prefers_handed_states: false,
+            time_of: |_| None,
         }
     }
 
@@ -434,6 +437,15 @@ impl Table {
             // The copy that this node already has turns out to be the final state of its writer.
             known.source = source;
         }
+        let time_of = |copy: &StateCopy| (self.time_of)(copy.state.as_ref()?);
+        let own = entry.copy.as_ref().map(|own| &own.copy);
+        let earlier = own.filter(|own| {
+            entry.acts() && time_of(own).is_some_and(|time| Some(time) < time_of(&copy))
+        });
+        if let Some(earlier) = earlier {
+            copy.version.term = copy.version.term.max(earlier.version.term + 1);
+        }
+        let keeps_own_state = self.prefers_handed_states && earlier.is_none();
         let version = copy.version;
         let held = Held { copy, source };
         if !entry.acts() {
@@ -442,7 +454,7 @@ impl Table {
         if !entry.is_outranked_by(&held, history) {
             return;
         }
-        if self.prefers_handed_states {
+        if keeps_own_state {
             // This node's state stays, and only has to outrank the other one.
             if let Some(own) = &mut entry.copy {
                 own.copy.version = Version {

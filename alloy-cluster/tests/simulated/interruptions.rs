@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 use alloy_cluster::testing::{Network, NetworkOptions};
 use alloy_cluster::{
-    Handover, HandoverOptions, Key, Member, Node, Origin, Phase, Rendezvous, Sharder, Version, View,
+    Event, Handover, HandoverOptions, Key, Member, Node, Origin, Phase, Rendezvous, Sharder,
+    Version, View,
 };
 
 const KEYS: Key = 40;
@@ -328,4 +329,41 @@ fn a_node_that_has_no_copy_of_a_dead_owner_asks_all_members() {
     b.set_view(now, current);
     assert_eq!(b.poll_event(), None);
     assert!(std::iter::from_fn(|| b.poll_message()).any(|(to, _)| to.as_str() == "a"));
+}
+
+#[test]
+fn an_owner_goes_on_from_the_state_of_the_other_side_only_if_that_is_later() {
+    for (theirs, expected) in [(4_u8, 5_u8), (5, 5), (6, 6)] {
+        let (now, both) = (Instant::now(), view_of(&["a", "b"]));
+        let key = (0..)
+            .find(|key| Rendezvous.owner(*key, &both) == Some(1))
+            .unwrap();
+        let mut members = [("a", theirs), ("b", 5)].map(|(name, time)| {
+            let options = HandoverOptions::default();
+            let mut member = Handover::new(name.into(), options, Arc::new(Rendezvous));
+            member.prefer_handed_states();
+            member.prefer_later_states(|state| Some(state[0].into()));
+            member.set_view(now, view_of(&[name]));
+            member.set_keys(now, [key]);
+            member.update_state(now, key, vec![time].into());
+            member.set_view(now, both.clone());
+            member
+        });
+        let mut stops = [0, 0];
+        for _ in 0..5 {
+            for (from, name) in ["a", "b"].into_iter().enumerate() {
+                while let Some(event) = members[from].poll_event() {
+                    if matches!(event, Event::Stop { .. }) {
+                        stops[from] += 1;
+                        members[from].handle_stopped(now, key, None);
+                    }
+                }
+                while let Some((_, message)) = members[from].poll_message() {
+                    members[1 - from].handle_message(now, &name.into(), &message);
+                }
+            }
+        }
+        assert_eq!(members[1].state(key).unwrap().1, vec![expected]);
+        assert_eq!((members[1].acting(), stops), (1, [1, expected - 5]));
+    }
 }

@@ -314,6 +314,12 @@ impl Shard {
             .change(|handover, now| handover.set_keys_and_zones(now, keys, zones));
     }
 
+    /// Lets a key go on from the later state when it has run on two members. The function reads a state's time.
+    #[doc(hidden)]
+    pub fn prefer_later_states(&self, time_of: fn(&[u8]) -> Option<i64>) {
+        self.core.lock().handover.prefer_later_states(time_of);
+    }
+
     /// Announces that the component keeps states on disk. Call it right after the shard is created. No key starts until
     /// [`Shard::restore`] is called and the members from before a restart are back, or a minute has passed.
     pub fn expect_saved_states(&self) {

@@ -138,6 +138,7 @@ impl Scraper {
         let current = Arc::new(Mutex::new(Current::default()));
         renames::register(&current, &context.removal);
         let shard = context.ownership.shard(&context.id, sharing);
+        shard.prefer_later_states(slot_of);
         let known = Arc::downgrade(&current);
         let shown_labels = Arc::new(ShownLabels::default());
         let shown = Arc::downgrade(&shown_labels);
@@ -611,11 +612,15 @@ fn encode(slot_ms: i64, series: &[u8]) -> Bytes {
     [&slot_ms.to_le_bytes(), series].concat().into()
 }
 
+fn slot_of(state: &[u8]) -> Option<i64> {
+    state.first_chunk().copied().map(i64::from_le_bytes)
+}
+
 fn decode(mut state: Bytes) -> Before {
-    let Some(slot) = state.first_chunk() else {
+    let done_ms = slot_of(&state);
+    if done_ms.is_none() {
         return Before::default();
-    };
-    let done_ms = Some(i64::from_le_bytes(*slot));
+    }
     let series = state.split_off(8);
     Before {
         done_ms,
