@@ -3,7 +3,7 @@
 use crate::clients::{SECOND_SPAN, SERIES_DELTAS, error_span, push_time};
 use crate::configuration::DECISION_WAIT_MS;
 use crate::evidence::Stream;
-use crate::files::SHARED_FILES;
+use crate::files::{SHARED_FILES, has_lines_of_dead_shard};
 use crate::promise::budgets::{self, Budget, Harm, Rules};
 use crate::promise::history::{Item, Ms, ROW_MS, SLOT_MS, TARGETS};
 use crate::promise::run::{Hit, Run};
@@ -44,6 +44,7 @@ impl Hit {
 /// A scrape that is late has its own timestamp. So the receiver keeps both scrapes of a slot that two members take around a failure.
 fn of_samples(run: &Run) -> Vec<Budget> {
     let mut budgets = budgets::budgets(run);
+    budgets.push(budget(Harm::Lost, run.passed_by_clocks.clone()));
     for hit in run.hits.iter().filter(|hit| hit.is_failure()) {
         let (at, end) = (hit.fault.at, hit.fault.end());
         let twice = items(run, |item| {
@@ -135,7 +136,25 @@ fn of_shared_lines(run: &Run) -> Vec<Budget> {
         }
     }
     budgets.retain(|budget| budget.harm == Harm::Reread);
+    for hit in &run.hits {
+        if hit.fault.kind == Kind::DeadShard {
+            budgets.push(budget(Harm::Reordered, passed_while_set_aside(hit, run)));
+        }
+    }
     budgets
+}
+
+/// Returns the lines for a dead shard that another member's lines have passed. The next owner of a file does not wait for
+/// lines that are set aside.
+fn passed_while_set_aside(hit: &Hit, run: &Run) -> Vec<Item> {
+    items(run, |item| {
+        let stored = run.history.items[&item].stored.first();
+        let steps = stored.zip(run.history.overtaking(item));
+        has_lines_of_dead_shard(item.key)
+            && (hit.pending.contains(&item)
+                || (hit.fault.at..=hit.fault.end()).contains(&item.due()))
+            && steps.is_some_and(|(own, later)| own.by != later.by)
+    })
 }
 
 /// Lines are lost only with a volume, and read again only after a power failure.

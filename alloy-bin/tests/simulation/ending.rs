@@ -37,6 +37,7 @@ impl World {
                 ));
             }
         }
+        crate::clocks::note_passed_scrapes(&mut self.evidence);
         // A task that panics is started again, so only the log tells of it.
         if let Some(line) = self.trace.lines().find(|line| line.contains("panicked")) {
             self.evidence.findings.push(format!("Panic: {line}"));

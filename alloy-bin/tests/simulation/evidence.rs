@@ -43,8 +43,10 @@ pub(crate) struct Evidence {
 pub(crate) struct Scrape {
     pub(crate) item: Item,
     pub(crate) step: Step,
-    /// False if the agent's disk was full. Then the scrape counts as accepted only when it arrives.
-    pub(crate) has_room: bool,
+    /// False if the agent may discard the page, as with a full disk. Then it counts as accepted only when it arrives.
+    pub(crate) is_kept: bool,
+    /// The error of the agent's clock.
+    pub(crate) clock_offset_ms: i64,
 }
 
 /// The items that a process counts as lost, by component and reason.
@@ -92,7 +94,7 @@ impl Evidence {
     /// Returns the number of the page.
     pub(crate) fn note_scrape(&mut self, scrape: Scrape) -> usize {
         for stream in [Stream::Samples, Stream::Mirror] {
-            if self.has(stream) && scrape.has_room && scrape.item.due() <= SOURCES_END {
+            if self.has(stream) && scrape.is_kept && scrape.item.due() <= SOURCES_END {
                 self.run(stream).history.accept(scrape.item, scrape.step);
             }
         }
@@ -144,7 +146,7 @@ impl Evidence {
             return;
         }
         let history = &mut self.run(stream).history;
-        if !scrape.has_room {
+        if !scrape.is_kept {
             history.accept(scrape.item, scrape.step);
         }
         history.store(scrape.item, step);

@@ -10,13 +10,14 @@
 //! | `network.rs`, `http.rs`, `servers.rs` | packets, messages, and the faults of endpoints |
 //! | `targets.rs`, `store.rs`, `files.rs`, `clients.rs` | the sources and the endpoints |
 //! | `evidence.rs`, `observer.rs` | the items of a run, and the work that each fault has hit |
-//! | `costs.rs`, `markers.rs`, `reports.rs`, `ending.rs` | the checks that the library's simulation lacks |
+//! | `costs.rs`, `clocks.rs`, `markers.rs`, `reports.rs`, `ending.rs` | the checks that the library's simulation lacks |
 //! | `rollouts.rs` | the runs that check staged rollouts |
 #![cfg(all(target_os = "linux", target_env = "gnu"))]
 #![allow(clippy::unwrap_used)]
 
 mod agent;
 mod clients;
+mod clocks;
 mod configuration;
 mod costs;
 mod ending;

@@ -16,6 +16,8 @@ use crate::world::{Host, World};
 const GENERATION_SLOTS: u64 = 4;
 /// The time by which a scrape may come after its slot, because the agent begins scrapes in groups.
 pub(crate) const GROUP_MS: Ms = 500;
+/// The time in which an agent notices that a disk has room again, or that its network is back.
+const RETRY_MS: Ms = 2500;
 
 /// The time of each target's first slot.
 static OFFSETS: OnceLock<Vec<Ms>> = OnceLock::new();
@@ -71,13 +73,28 @@ impl World {
         }
     }
 
+    /// A WAL refuses data until it has tried a full disk again. A member that hears nobody leaves the first slot of a new
+    /// target to the others if they are back a moment later.
+    fn may_discard(&self, host: Host, step: Step, item: Item) -> bool {
+        let run = &self.evidence.runs[&Stream::Samples];
+        let mut before = run.history.items.range(..item).next_back().into_iter();
+        let is_new = !before.any(|(last, life)| {
+            last.number + 1 == item.number && life.accepted.iter().any(|one| one.by == step.by)
+        });
+        run.hits.iter().any(|hit| {
+            let is_full = hit.fault.kind == Kind::FullDisk && hit.hosts.contains(&host);
+            let may_be_cut_off = hit.fault.kind.is_partition() && is_new;
+            (is_full || may_be_cut_off) && self.now <= hit.fault.end() + RETRY_MS
+        })
+    }
+
     fn serve_page(&mut self, host: Host, step: Step, key: Key) -> Answer {
         let item = Item::latest(key, self.now).unwrap_or(Item { key, number: 0 });
-        let has_room = !self.has_fault(host, &[Kind::FullDisk]);
         let number = self.evidence.note_scrape(Scrape {
             item,
             step,
-            has_room,
+            is_kept: !self.may_discard(host, step, item),
+            clock_offset_ms: self.machines[host].clock_offset_ms,
         });
         self.trace(format_args!("m{host} scrapes {item:?}: answer {number}"));
         self.note_work(host, key);

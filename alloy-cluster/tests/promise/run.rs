@@ -25,6 +25,8 @@ pub(crate) struct Run {
     pub(crate) adoptions: Vec<Adoption>,
     /// The items of requests that were stored without an answer.
     pub(crate) unanswered: Vec<Item>,
+    /// The scrapes whose times the receiver has passed, because another member's clock was ahead. Only agents have them.
+    pub(crate) passed_by_clocks: Vec<Item>,
     /// The broken rules that concern no single item.
     pub(crate) leftovers: Vec<String>,
 }
