@@ -45,12 +45,13 @@ use clap::Parser;
 
 use failover::{Event, failover};
 use report::Table;
-use rivals::Rival;
+use rivals::{Pipeline, Rival};
 
 /// What is measured, and of whom.
 #[derive(Parser)]
 struct Options {
-    /// kubernetes, changes, scrape-small, scrape-mid, scrape-large, away, backlog, targets, series, logs-plain, logs-cri, logs-tail, logs-kill,
+    /// kubernetes, changes, scrape-tiny, scrape-small, scrape-batched, scrape-mid, scrape-large, member,
+    /// away, backlog, targets, series, logs-plain, logs-cri, logs-tail, logs-kill,
     /// logs-idle, soak, failover (or one of failover-none, failover-kill, failover-restart, failover-outage).
     #[arg(required = true)]
     scenarios: Vec<String>,
@@ -61,6 +62,9 @@ struct Options {
     /// Measures the agents in turns, so many times each, and shows the median of each figure.
     #[arg(long, default_value_t = 1)]
     rounds: usize,
+    /// Runs the agents at the same time, so that a busy machine slows all of them alike.
+    #[arg(long)]
+    together: bool,
     /// Ends with an error if the first agent takes more than this times what another one takes, in processor time, memory or bytes.
     #[arg(long)]
     limit: Option<f64>,
@@ -143,8 +147,13 @@ fn main() -> anyhow::Result<()> {
         }
         let mut rounds: Vec<Vec<_>> = agents.iter().map(|_| Vec::new()).collect();
         for _ in 0..options.rounds {
-            for (rival, rounds) in agents.iter().zip(&mut rounds) {
-                match runtime.block_on(measure(scenario, rival, &run)) {
+            let measure_one = |rival: &Rival| runtime.block_on(measure(scenario, rival, &run));
+            let results: Vec<_> = match options.together {
+                true => side_by_side(&agents, measure_one),
+                false => agents.iter().copied().map(measure_one).collect(),
+            };
+            for ((rival, rounds), result) in agents.iter().zip(&mut rounds).zip(results) {
+                match result {
                     Ok(cells) => rounds.push(cells),
                     Err(error) => {
                         is_bad = true;
@@ -178,6 +187,19 @@ fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
+fn side_by_side<T: Send>(agents: &[&Rival], work: impl Fn(&Rival) -> T + Sync) -> Vec<T> {
+    std::thread::scope(|scope| {
+        let mut threads = Vec::new();
+        for rival in agents {
+            threads.push(scope.spawn(|| work(rival)));
+        }
+        let results = threads.into_iter().map(|thread| thread.join());
+        results
+            .map(|result| result.expect("no scenario panics"))
+            .collect()
+    })
+}
+
 async fn measure(scenario: &str, rival: &Rival, run: &Run) -> anyhow::Result<Vec<report::Cell>> {
     let folder = run.folder.join(format!("{scenario}-{}", rival.name()));
     if folder.exists() {
@@ -186,11 +208,19 @@ async fn measure(scenario: &str, rival: &Rival, run: &Run) -> anyhow::Result<Vec
     std::fs::create_dir_all(&folder)
         .with_context(|| format!("cannot make {}", folder.display()))?;
     let run = &Run { folder, ..*run };
+    let plain = Pipeline::default();
+    let batched = Pipeline {
+        has_large_requests: true,
+        ..plain
+    };
     let cells = match scenario {
         "kubernetes" => changes::kubernetes(rival, run).await,
-        "scrape-small" => metrics::scrape(rival, run, &pages::SMALL).await,
-        "scrape-mid" => metrics::scrape(rival, run, &pages::MID).await,
-        "scrape-large" => metrics::scrape(rival, run, &pages::LARGE).await,
+        "scrape-tiny" => metrics::scrape(rival, run, &pages::TINY, plain).await,
+        "scrape-small" => metrics::scrape(rival, run, &pages::SMALL, plain).await,
+        "scrape-batched" => metrics::scrape(rival, run, &pages::SMALL, batched).await,
+        "scrape-mid" => metrics::scrape(rival, run, &pages::MID, plain).await,
+        "scrape-large" => metrics::scrape(rival, run, &pages::LARGE, plain).await,
+        "member" => metrics::member(rival, run).await,
         "away" => metrics::endpoint_away(rival, run).await,
         "backlog" => metrics::backlog(rival, run).await,
         "failover-none" => failover(rival, run, Event::None).await,

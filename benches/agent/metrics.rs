@@ -3,17 +3,22 @@
 use std::time::{Duration, Instant};
 
 use super::Run;
-use super::pages::{Kind, Pages, Shape};
+use super::pages::{Kind, Pages, Shape, TINY};
 use super::process::{Usage, load, settled, wait_for, watch};
 use super::receiver::Receiver;
 use super::report::Cell;
-use super::rivals::{Rival, Scrapes};
+use super::rivals::{Pipeline, Rival, Scrapes};
 
 /// What takes longer has failed.
 const PATIENCE: Duration = Duration::from_secs(90);
 
 /// Steady scraping: what a million samples cost.
-pub(crate) async fn scrape(rival: &Rival, run: &Run, shape: &Shape) -> anyhow::Result<Vec<Cell>> {
+pub(crate) async fn scrape(
+    rival: &Rival,
+    run: &Run,
+    shape: &Shape,
+    pipeline: Pipeline,
+) -> anyhow::Result<Vec<Cell>> {
     let (pages, receiver) = (Pages::start(shape, 0).await?, Receiver::start().await?);
     let url = receiver.write_url();
     let work = Scrapes {
@@ -22,7 +27,7 @@ pub(crate) async fn scrape(rival: &Rival, run: &Run, shape: &Shape) -> anyhow::R
         interval_s: run.interval_s,
         write_url: &url,
     };
-    let mut agent = rival.scrape(&run.folder, &work)?;
+    let mut agent = rival.scrape_with(&run.folder, &work, pipeline)?;
     tokio::time::sleep(run.warm).await;
     let figures = || {
         let books = receiver.books();
@@ -50,6 +55,40 @@ pub(crate) async fn scrape(rival: &Rival, run: &Run, shape: &Shape) -> anyhow::R
         Cell::plain("million samples", samples / 1e6, 2),
         Cell::plain("missing", pages.served() as f64 - books.samples as f64, 0),
         Cell::plain("doubled", books.doubled as f64, 0),
+        Cell::plain("load", load(), 1),
+    ])
+}
+
+/// Three members share 1,500 small targets, and a single agent beside them has 500: what the cluster adds to the cost.
+pub(crate) async fn member(rival: &Rival, run: &Run) -> anyhow::Result<Vec<Cell>> {
+    const MEMBERS: usize = 3;
+    const SHARE: usize = 500;
+    let pages = Pages::start(&TINY, 0).await?;
+    let (of_members, of_single) = (Receiver::start().await?, Receiver::start().await?);
+    let shared = Scrapes {
+        targets: &pages.address(),
+        count: MEMBERS * SHARE,
+        interval_s: run.interval_s,
+        write_url: &of_members.write_url(),
+    };
+    let alone = Scrapes {
+        count: SHARE,
+        write_url: &of_single.write_url(),
+        ..shared
+    };
+    let members = rival.scrape_in_cluster(&run.folder, &shared, MEMBERS)?;
+    let single = rival.scrape(&run.folder, &alone)?;
+    tokio::time::sleep(run.warm).await;
+    let cpu_of_members =
+        || -> anyhow::Result<f64> { members.iter().map(|one| Ok(Usage::of(one)?.cpu_s)).sum() };
+    let before_s = cpu_of_members()?;
+    let watched = watch(&single, run.window).await?;
+    let member_s = (cpu_of_members()? - before_s) / MEMBERS as f64;
+    complain(&of_members.books())?;
+    Ok(vec![
+        Cell::cost("cores of a member", member_s / watched.seconds, 4),
+        Cell::cost("of a single agent", watched.cpu_s / watched.seconds, 4),
+        Cell::plain("ratio", member_s / watched.cpu_s, 2),
         Cell::plain("load", load(), 1),
     ])
 }

@@ -26,6 +26,13 @@ pub(crate) struct Shape {
     pub(crate) kinds: [Kind; 2],
 }
 
+pub(crate) const TINY: Shape = Shape {
+    targets: 3000,
+    series: 20,
+    distinct: 100,
+    variants: 3,
+    kinds: [Kind::Node, Kind::Service],
+};
 pub(crate) const SMALL: Shape = Shape {
     targets: 200,
     series: 1000,

@@ -44,7 +44,8 @@ impl Kind {
     /// Whether it does that sort of work at all.
     pub(crate) fn can(self, scenario: &str) -> bool {
         let has_logs = scenario.starts_with("logs-");
-        let has_cluster = scenario.starts_with("failover-") || scenario == "soak";
+        let has_cluster =
+            scenario.starts_with("failover-") || matches!(scenario, "soak" | "member");
         match self {
             Kind::Ours => true,
             Kind::GrafanaAlloy => scenario != "soak",
@@ -88,6 +89,8 @@ pub(crate) struct Pipeline {
     pub(crate) has_write_rule: bool,
     /// True if the members of a cluster share the targets.
     pub(crate) is_clustered: bool,
+    /// True if a request has up to 10,000 samples, as with the defaults of vmagent.
+    pub(crate) has_large_requests: bool,
 }
 
 /// What to follow, and where it goes.
@@ -312,6 +315,11 @@ fn alloy_scrapes(work: &Scrapes<'_>, pipeline: Pipeline, message: &str) -> Strin
     } else {
         ""
     };
+    let queue = if pipeline.has_large_requests {
+        "queue_config { max_samples_per_send = 10000 }"
+    } else {
+        ""
+    };
     let mut targets = String::new();
     for index in 0..work.count {
         writeln!(
@@ -339,6 +347,7 @@ prometheus.remote_write "bench" {{
 		protobuf_message = "{message}"
 		{tls}
 		{write_rules}
+		{queue}
 	}}
 }}
 "#,
