@@ -164,6 +164,7 @@ fn seeds_of_other_parsers_hold_with_some_bytes_changed() {
             parsers::template(&String::from_utf8_lossy(seed))
         });
     }
+    replay_changed("http_response", alloy_http::fuzzing::check_response);
     #[cfg(feature = "faro")]
     replay_changed("faro", alloy_faro::receiver::fuzzing::check_payload);
     #[cfg(feature = "pyroscope")]

@@ -5,22 +5,30 @@ use std::sync::Arc;
 use alloy_system::internal::BoxFuture;
 use anyhow::{Context, bail};
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Uri, Version, header};
+use http::uri::Scheme;
+use http::{
+    HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, Uri, Version, header,
+};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 
 use super::aws::Signer;
 use super::credentials::Authorizer;
+use super::download::{Answer, Download};
 use super::names::Names;
 use super::options::HttpClientOptions;
 use super::redirect::{REDIRECTS_MAX, is_same_origin, location, remove_secret_headers, resolve};
 use super::repeat::Repeat;
 use super::round_robin::RoundRobin;
-use super::transport::Transport;
+use super::stream::Stream;
+use super::transport::{Begun, Transport};
 
 /// The `User-Agent` of every request.
 pub(super) static USER_AGENT: HeaderValue =
     HeaderValue::from_static(concat!("alloy-bin/", env!("CARGO_PKG_VERSION")));
+
+/// The size of a buffer that holds the request of most scrapes.
+const REQUEST_BYTES: usize = 640;
 
 /// An HTTP client with a pool of connections. Cheap to clone.
 #[derive(Clone)]
@@ -33,13 +41,33 @@ struct Client {
     signer: Option<Signer>,
     headers: HeaderMap,
     follow_redirects: bool,
+    /// True if requests need nothing but their headers, and none of these changes how the connection is used.
+    has_plain_requests: bool,
+}
+
+/// The part of a first request that is done before [`HttpClient::send_and_follow`] is called.
+#[derive(Default)]
+struct Start {
+    /// The response, and the credentials of its request.
+    answered: Option<(Response<Incoming>, Option<HeaderValue>)>,
+    /// A connection to the server.
+    opened: Option<Stream>,
 }
 
 impl HttpClient {
     /// Creates a client. Files are read and connections are opened only when needed.
     pub fn new(options: &HttpClientOptions) -> Self {
         let connection = &options.connection;
+        let is_for_connection = |name: &HeaderName| {
+            matches!(
+                name.as_str(),
+                "connection" | "content-length" | "transfer-encoding"
+            )
+        };
         HttpClient(Arc::new(Client {
+            has_plain_requests: options.aws.is_none()
+                && !connection.round_robin
+                && !options.headers.keys().any(is_for_connection),
             transport: Transport::new(connection),
             round_robin: connection
                 .round_robin
@@ -73,17 +101,56 @@ impl HttpClient {
     /// all but 303. So a push to an endpoint that has moved arrives. Configured headers and
     /// credentials are sent only to the first origin.
     pub async fn send(&self, request: Request<Bytes>) -> anyhow::Result<Response<Incoming>> {
-        self.send_boxed(request).await
+        self.send_boxed(request, Start::default()).await
+    }
+
+    /// Does the same as [`HttpClient::send`] for a GET request with these headers, and takes far less CPU time for usual
+    /// responses.
+    #[doc(hidden)]
+    pub fn download<'a>(
+        &'a self,
+        url: &'a Uri,
+        headers: &'a [(HeaderName, HeaderValue)],
+    ) -> BoxFuture<'a, anyhow::Result<Download>> {
+        Box::pin(async move {
+            let (client, mut start) = (&*self.0, Start::default());
+            if client.has_plain_requests && client.transport.can_download(url) {
+                let credentials = match client.authorizer {
+                    Authorizer::None => None,
+                    // The box keeps the futures of all other requests small.
+                    _ => Box::pin(client.authorizer.value()).await?,
+                };
+                let request = client.encode_get(url, headers, credentials.as_ref());
+                match client.transport.download(url, &request).await? {
+                    Begun::Answered(Answer::Usual(download)) => return Ok(download),
+                    Begun::Answered(Answer::Unusual(response)) => {
+                        start.answered = Some((response, credentials));
+                    }
+                    Begun::ForPool(opened) => start.opened = opened,
+                }
+            }
+            let mut request = Request::new(Bytes::new());
+            *request.uri_mut() = url.clone();
+            for (name, value) in headers {
+                request.headers_mut().insert(name, value.clone());
+            }
+            self.send_boxed(request, start).await.map(Download::of)
+        })
     }
 
     fn send_boxed(
         &self,
         request: Request<Bytes>,
+        start: Start,
     ) -> BoxFuture<'_, anyhow::Result<Response<Incoming>>> {
-        Box::pin(self.send_and_follow(request))
+        Box::pin(self.send_and_follow(request, start))
     }
 
-    async fn send_and_follow(&self, request: Request<Bytes>) -> anyhow::Result<Response<Incoming>> {
+    async fn send_and_follow(
+        &self,
+        request: Request<Bytes>,
+        mut start: Start,
+    ) -> anyhow::Result<Response<Incoming>> {
         let client = &*self.0;
         let (mut parts, body) = request.into_parts();
         parts
@@ -93,10 +160,10 @@ impl HttpClient {
         let first = parts.uri.clone();
         for redirects in 0..=REDIRECTS_MAX {
             let is_trusted = redirects == 0 || is_same_origin(&first, &parts.uri);
-            let credentials = if is_trusted {
-                client.authorizer.value().await?
-            } else {
-                None
+            let (answered, credentials) = match start.answered.take() {
+                Some((response, credentials)) => (Some(response), credentials),
+                None if is_trusted => (None, client.authorizer.value().await?),
+                None => (None, None),
             };
             let mut hop = Request::from_parts(parts.clone(), ());
             if is_trusted {
@@ -120,10 +187,14 @@ impl HttpClient {
                 .round_robin
                 .as_ref()
                 .and_then(|all| Some((all, all.name_of(&parts.uri)?)));
-            let mut response = match balanced {
+            let mut response = match (answered, balanced) {
+                (Some(response), _) => response,
                 // The box keeps the futures of all other requests small.
-                Some((all, name)) => Box::pin(all.request(name, repeat, make)).await?,
-                None => client.transport.request(repeat, make).await?,
+                (None, Some((all, name))) => Box::pin(all.request(name, repeat, make)).await?,
+                (None, None) => {
+                    let opened = start.opened.take();
+                    client.transport.request_with(opened, repeat, make).await?
+                }
             };
             if redirects > 0 {
                 response.extensions_mut().insert(Redirected);
@@ -149,6 +220,53 @@ impl HttpClient {
             }
         }
         bail!("stopped after {REDIRECTS_MAX} redirects")
+    }
+}
+
+impl Client {
+    /// Returns the bytes of a GET request, with the headers that [`HttpClient::send`] would give it.
+    fn encode_get(
+        &self,
+        url: &Uri,
+        headers: &[(HeaderName, HeaderValue)],
+        credentials: Option<&HeaderValue>,
+    ) -> Vec<u8> {
+        let mut request = Vec::with_capacity(REQUEST_BYTES);
+        let mut add = |parts: &[&[u8]]| {
+            for part in parts {
+                request.extend_from_slice(part);
+            }
+        };
+        add(&[b"GET ", url.path().as_bytes()]);
+        if let Some(query) = url.query() {
+            add(&[b"?", query.as_bytes()]);
+        }
+        add(&[b" HTTP/1.1\r\n"]);
+        if !self.headers.contains_key(header::HOST) {
+            add(&[b"host: ", url.host().unwrap_or_default().as_bytes()]);
+            let default_port = if url.scheme() == Some(&Scheme::HTTPS) {
+                443
+            } else {
+                80
+            };
+            if let Some(port) = url.port().filter(|port| *port != default_port) {
+                add(&[b":", port.as_str().as_bytes()]);
+            }
+            add(&[b"\r\n"]);
+        }
+        let (user_agent, authorization) = (header::USER_AGENT, header::AUTHORIZATION);
+        let given = headers.iter().map(|(name, value)| (name, value));
+        let all = given
+            .chain([(&user_agent, &USER_AGENT)])
+            .filter(|(name, _)| !self.headers.contains_key(*name))
+            .chain(&self.headers)
+            .filter(|(name, _)| credentials.is_none() || **name != authorization)
+            .chain(credentials.map(|value| (&authorization, value)));
+        for (name, value) in all {
+            add(&[name.as_ref(), b": ", value.as_bytes(), b"\r\n"]);
+        }
+        add(&[b"\r\n"]);
+        request
     }
 }
 

@@ -14,7 +14,9 @@
 //! | `transport.rs` | the connection pools: plain or TLS, direct or through a proxy |
 //! | `round_robin.rs` | requests that go in turn to all addresses of a name |
 //! | `repeat.rs` | when a request is sent again because a kept connection was closed |
-//! | `sockets.rs` | requests that only read, without TLS: waiting connections take little memory |
+//! | `sockets.rs` | requests that only read: waiting connections take little memory |
+//! | `download.rs`, `usual.rs` | scrapes: usual responses are read without hyper |
+//! | `fuzzing.rs` | the comparison of that reader with hyper |
 //! | `stream.rs` | one connection of any type |
 //! | `lenient.rs` | servers that Go's libraries tolerate: early answers, odd headers, no `close_notify` |
 //! | `names.rs` | the resolver for host names, with its own threads |
@@ -38,7 +40,10 @@ mod client;
 #[cfg(feature = "cloud")]
 mod cloud;
 mod credentials;
+mod download;
 mod failure;
+#[doc(hidden)]
+pub mod fuzzing;
 pub mod grpc;
 mod in_memory;
 mod lenient;
@@ -56,6 +61,7 @@ mod tls;
 mod tls_mix_up;
 mod transport;
 mod user_in_url;
+mod usual;
 mod version_1;
 mod watched;
 
@@ -65,6 +71,8 @@ pub use client::{HttpClient, escape, is_redirected, parse_url, read};
 #[cfg(feature = "cloud")]
 #[doc(hidden)]
 pub use cloud::Identity;
+#[doc(hidden)]
+pub use download::Download;
 pub use failure::Failure;
 pub use in_memory::{
     IN_MEMORY_ADDRESS, InMemoryPage, OWN_PAGE, PageFuture, PageMaker, PageRequest, PageSource,

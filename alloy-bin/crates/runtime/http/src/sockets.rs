@@ -1,4 +1,4 @@
-//! Requests that only read, over HTTP/1.1 without TLS, such as most scrapes.
+//! Requests that only read, over HTTP/1.1: scrapes, and others without TLS.
 //!
 //! hyper keeps buffers of some 20 KiB for each connection of its pool, and an agent has connections to tens of thousands of
 //! targets. Here a connection that waits for the next request is only a socket.
@@ -23,15 +23,16 @@ use hyper::rt::{Read, ReadBuf};
 use super::lenient::http1_client;
 use super::repeat::is_late;
 use super::stream::Stream;
+use alloy_system::internal::BoxFuture;
 use alloy_system::open_files;
 
 /// The time after which an unused socket is closed.
 const IDLE: Duration = Duration::from_secs(90);
-/// The part of the files that the agent may have open which waiting sockets may take. Each further one is closed after its
-/// request.
+/// The part of the files that the agent may have open which waiting sockets without TLS may take. Each further one is closed
+/// after its request.
 const OPEN_FILES_PART: usize = 2;
 
-/// The number of waiting sockets of all clients.
+/// The number of waiting sockets without TLS, of all clients.
 static KEPT: AtomicUsize = AtomicUsize::new(0);
 
 /// The waiting sockets of a client, by the servers' addresses.
@@ -41,6 +42,10 @@ pub(super) struct Sockets(Arc<Mutex<Waiting>>);
 #[derive(Default)]
 struct Waiting {
     sockets: HashMap<Authority, Vec<Socket>>,
+    /// The servers whose connections are in hyper's pool, each with the time of its last request.
+    pooled: HashMap<Authority, Instant>,
+    /// True if the sockets have TLS. They are always kept, because a handshake costs more than many requests.
+    is_secure: bool,
     /// True while a task closes unused sockets.
     is_looked_after: bool,
 }
@@ -49,7 +54,7 @@ struct Waiting {
 struct Socket {
     stream: Stream,
     since: Instant,
-    _kept: Kept,
+    _kept: Option<Kept>,
 }
 
 /// A part of [`KEPT`], until it is dropped.
@@ -75,9 +80,16 @@ type BoxError = Box<dyn std::error::Error + Send + Sync>;
 /// The reason is the source, so that callers find the kind of an error of the system.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot connect")]
-struct CannotConnect(#[source] BoxError);
+pub(super) struct CannotConnect(#[source] pub(super) BoxError);
 
 impl Sockets {
+    /// Creates the place for sockets with TLS.
+    pub(super) fn secure() -> Self {
+        let sockets = Sockets::default();
+        sockets.lock().is_secure = true;
+        sockets
+    }
+
     /// Sends the request that `make` creates for this URL, and returns the head of the response. `connect` opens a connection
     /// if none is waiting, or if the server has closed those that are.
     pub(super) async fn send<E: Into<BoxError>>(
@@ -88,7 +100,8 @@ impl Sockets {
     ) -> anyhow::Result<Response<Incoming>> {
         let server = uri.authority().context("the URL has no host")?;
         while let Some(stream) = self.take(server) {
-            if let Ok(response) = self.exchange(server, stream, make()).await
+            let request = addressed(make(), &stream)?;
+            if let Ok(response) = self.exchange(server, stream, request).await
                 && !is_late(&response)
             {
                 return Ok(response);
@@ -97,17 +110,29 @@ impl Sockets {
         let stream = connect(uri.clone())
             .await
             .map_err(|error| CannotConnect(error.into()))?;
-        self.exchange(server, stream, make()).await
+        let request = addressed(make(), &stream)?;
+        self.exchange(server, stream, request).await
+    }
+
+    /// Lets hyper read the response to a GET request that was sent without it. `read` is the start of the response, and is
+    /// empty only if the connection has ended.
+    pub(super) fn continue_with_hyper<'a>(
+        &'a self,
+        server: &'a Authority,
+        mut stream: Stream,
+        read: Vec<u8>,
+    ) -> BoxFuture<'a, anyhow::Result<Response<Incoming>>> {
+        stream.replay(read);
+        Box::pin(self.exchange(server, stream, Request::default()))
     }
 
     /// Sends the request. The socket waits for the next one when the response is read.
-    async fn exchange(
+    pub(super) async fn exchange(
         &self,
         server: &Authority,
         stream: Stream,
-        mut request: Request<Full<Bytes>>,
+        request: Request<Full<Bytes>>,
     ) -> anyhow::Result<Response<Incoming>> {
-        address(&mut request, stream.is_proxied())?;
         let (mut sender, mut connection) = http1_client().handshake(stream).await?;
         let response = {
             let mut response = pin!(sender.send_request(request));
@@ -126,13 +151,13 @@ impl Sockets {
         // A short response has come with its head, and needs no task that reads the rest.
         let mut turn = Turn::from_waker(Waker::noop());
         match poll_free(&mut connection, &mut sender, &mut turn) {
-            Poll::Ready(true) => self.keep(server.clone(), connection),
+            Poll::Ready(true) => self.keep_socket_of(server.clone(), connection),
             Poll::Ready(false) => {}
             Poll::Pending => {
                 let (sockets, server) = (self.clone(), server.clone());
                 alloy_system::spawn(async move {
                     if poll_fn(|turn| poll_free(&mut connection, &mut sender, turn)).await {
-                        sockets.keep(server, connection);
+                        sockets.keep_socket_of(server, connection);
                     }
                 });
             }
@@ -141,7 +166,7 @@ impl Sockets {
     }
 
     /// Removes and returns a socket that the server has not closed.
-    fn take(&self, server: &Authority) -> Option<Stream> {
+    pub(super) fn take(&self, server: &Authority) -> Option<Stream> {
         loop {
             // An empty list stays for the socket's return, or until unused sockets are closed.
             let mut socket = self.lock().sockets.get_mut(server)?.pop()?;
@@ -152,22 +177,53 @@ impl Sockets {
     }
 
     /// Keeps the socket of a connection whose response is read.
-    fn keep(&self, server: Authority, connection: Connection<Stream, Full<Bytes>>) {
+    fn keep_socket_of(&self, server: Authority, connection: Connection<Stream, Full<Bytes>>) {
         let parts = connection.into_parts();
-        let Some(kept) = Kept::one_more().filter(|_| parts.read_buf.is_empty()) else {
-            return;
+        if parts.read_buf.is_empty() {
+            self.keep(server, parts.io);
+        }
+    }
+
+    /// Keeps a socket whose response is read.
+    pub(super) fn keep(&self, server: Authority, stream: Stream) {
+        let mut waiting = self.lock();
+        let kept = match waiting.is_secure {
+            true if waiting.pooled.contains_key(&server) => return,
+            true => None,
+            false => match Kept::one_more() {
+                None => return,
+                kept => kept,
+            },
         };
         let socket = Socket {
-            stream: parts.io,
+            stream,
             since: Instant::now(),
             _kept: kept,
         };
-        let mut waiting = self.lock();
         waiting
             .sockets
             .entry(server)
             .or_insert_with(|| Vec::with_capacity(1))
             .push(socket);
+        self.look_after(&mut waiting);
+    }
+
+    /// Closes the sockets of a server, and notes that hyper's pool has its connections from now on.
+    pub(super) fn leave_to_pool(&self, server: &Authority) {
+        let mut waiting = self.lock();
+        waiting.sockets.remove(server);
+        waiting.pooled.insert(server.clone(), Instant::now());
+        self.look_after(&mut waiting);
+    }
+
+    /// Returns true if hyper's pool has the connections of this server, which is about to get a request.
+    pub(super) fn is_left_to_pool(&self, server: &Authority) -> bool {
+        let mut waiting = self.lock();
+        let last_request = waiting.pooled.get_mut(server);
+        last_request.map(|last| *last = Instant::now()).is_some()
+    }
+
+    fn look_after(&self, waiting: &mut Waiting) {
         if !std::mem::replace(&mut waiting.is_looked_after, true) {
             alloy_system::spawn(close_unused(Arc::downgrade(&self.0)));
         }
@@ -203,7 +259,8 @@ async fn close_unused(waiting: Weak<Mutex<Waiting>>) {
                 .retain_mut(|socket| socket.since.elapsed() < IDLE && is_quiet(&mut socket.stream));
             !sockets.is_empty()
         });
-        if waiting.sockets.is_empty() {
+        waiting.pooled.retain(|_, last| last.elapsed() < IDLE);
+        if waiting.sockets.is_empty() && waiting.pooled.is_empty() {
             waiting.is_looked_after = false;
             return;
         }
@@ -220,7 +277,10 @@ fn is_quiet(stream: &mut Stream) -> bool {
 }
 
 /// Adds the header `Host`, and leaves the server out of the URL, except for a proxy.
-fn address(request: &mut Request<Full<Bytes>>, is_proxied: bool) -> anyhow::Result<()> {
+fn addressed(
+    mut request: Request<Full<Bytes>>,
+    stream: &Stream,
+) -> anyhow::Result<Request<Full<Bytes>>> {
     let uri = request.uri();
     let host = uri.host().context("the URL has no host")?;
     let host = match uri.port_u16().filter(|port| *port != 80) {
@@ -232,8 +292,8 @@ fn address(request: &mut Request<Full<Bytes>>, is_proxied: bool) -> anyhow::Resu
         .cloned()
         .unwrap_or_else(|| PathAndQuery::from_static("/"));
     request.headers_mut().entry(header::HOST).or_insert(host);
-    if !is_proxied {
+    if !stream.is_proxied() {
         *request.uri_mut() = path.into();
     }
-    Ok(())
+    Ok(request)
 }

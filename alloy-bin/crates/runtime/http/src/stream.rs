@@ -4,6 +4,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Instant;
 
+use bytes::Bytes;
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::rt::TokioIo;
@@ -21,6 +22,14 @@ const READ_BYTES_MAX: u64 = (16 << 10) - 1;
 pub(super) struct Stream {
     io: TokioIo<Take<Lenient<AnyIo>>>,
     is_proxied: bool,
+    replay: Option<Box<Replay>>,
+}
+
+/// The start of a response that was read before hyper got the connection.
+struct Replay {
+    unread: Bytes,
+    /// True once hyper has written a request, which is discarded. It takes an earlier response for an error.
+    is_requested: bool,
 }
 
 /// The time at which the connection was opened, stored in the extensions of each response.
@@ -39,6 +48,7 @@ impl Stream {
         Stream {
             io: TokioIo::new(Lenient::for_requests(TokioIo::new(io)).take(READ_BYTES_MAX)),
             is_proxied: false,
+            replay: None,
         }
     }
 
@@ -55,6 +65,30 @@ impl Stream {
         self.is_proxied
     }
 
+    /// Returns true if client and server have agreed on HTTP/2.
+    pub(super) fn is_http2(&self) -> bool {
+        let io = self.io.inner().get_ref().inner().inner();
+        io.connected().is_negotiated_h2()
+    }
+
+    /// Discards the next request, and begins its response with these bytes.
+    pub(super) fn replay(&mut self, read: Vec<u8>) {
+        self.replay = Some(Box::new(Replay {
+            unread: read.into(),
+            is_requested: false,
+        }));
+    }
+
+    /// Returns true if a write has to be discarded, and then lets the task read the response.
+    fn discards_write(&mut self, turn: &Context<'_>) -> bool {
+        let Some(replay) = &mut self.replay else {
+            return false;
+        };
+        replay.is_requested = true;
+        turn.waker().wake_by_ref();
+        true
+    }
+
     fn io(&mut self) -> Pin<&mut impl AsyncWrite> {
         Pin::new(self.io.inner_mut().get_mut())
     }
@@ -65,15 +99,7 @@ impl Connection for Stream {
         let connected = Connected::new()
             .proxy(self.is_proxied)
             .extra(Opened(Instant::now()));
-        let is_http2 = self
-            .io
-            .inner()
-            .get_ref()
-            .inner()
-            .inner()
-            .connected()
-            .is_negotiated_h2();
-        if is_http2 {
+        if self.is_http2() {
             connected.negotiated_h2()
         } else {
             connected
@@ -85,8 +111,17 @@ impl Read for Stream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         turn: &mut Context<'_>,
-        buffer: ReadBufCursor<'_>,
+        mut buffer: ReadBufCursor<'_>,
     ) -> Poll<std::io::Result<()>> {
+        if let Some(replay) = &mut self.replay {
+            if !replay.is_requested {
+                return Poll::Pending;
+            }
+            let length = replay.unread.len().min(buffer.remaining());
+            buffer.put_slice(&replay.unread.split_to(length));
+            self.replay.take_if(|replay| replay.unread.is_empty());
+            return Poll::Ready(Ok(()));
+        }
         self.io.inner_mut().set_limit(READ_BYTES_MAX);
         Pin::new(&mut self.io).poll_read(turn, buffer)
     }
@@ -98,6 +133,9 @@ impl Write for Stream {
         turn: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<std::io::Result<usize>> {
+        if self.discards_write(turn) {
+            return Poll::Ready(Ok(bytes.len()));
+        }
         self.io().poll_write(turn, bytes)
     }
 
@@ -121,6 +159,9 @@ impl Write for Stream {
         turn: &mut Context<'_>,
         parts: &[std::io::IoSlice<'_>],
     ) -> Poll<std::io::Result<usize>> {
+        if self.discards_write(turn) {
+            return Poll::Ready(Ok(parts.iter().map(|part| part.len()).sum()));
+        }
         self.io().poll_write_vectored(turn, parts)
     }
 }

@@ -23,6 +23,7 @@ use alloy_config::{Body, Decode, Scope, decode_statements};
 
 mod certificates;
 mod connections;
+mod downloads;
 mod kept;
 mod options;
 mod round_robin;

@@ -1,5 +1,6 @@
 //! The connection pools: plain or TLS, direct or through a proxy.
 
+use std::cell::Cell;
 use std::net::IpAddr;
 use std::path::Path;
 use std::pin::Pin;
@@ -27,12 +28,13 @@ use rustls::pki_types::ServerName;
 use tokio::net::UnixStream;
 use tower_service::Service;
 
+use super::download::{Answer, Download};
 use super::in_memory;
 use super::lenient::{HEAD_BYTES_MAX, HEADERS_MAX};
 use super::names::Resolver;
 use super::options::{ConnectionOptions, ProxyOptions};
-use super::repeat::{REPEATS_MAX, Repeat};
-use super::sockets::Sockets;
+use super::repeat::{REPEATS_MAX, Repeat, is_late};
+use super::sockets::{CannotConnect, Sockets};
 use super::stream::Stream;
 use super::tls;
 use super::tls_mix_up::{explain_plain_failure, explain_tls_failure};
@@ -53,6 +55,11 @@ const WATCHING_PING: (Duration, Duration) = (Duration::from_secs(15), Duration::
 type Pool = Client<Connector, Full<Bytes>>;
 type Tcp = HttpConnector<Resolver>;
 
+tokio::task_local! {
+    /// A connection that the pool takes instead of opening one. The pool has no method to add a connection.
+    static OPENED: Cell<Option<Stream>>;
+}
+
 /// The connections of a client to all its servers.
 pub(super) struct Transport {
     options: ConnectionOptions,
@@ -64,7 +71,22 @@ pub(super) struct Transport {
     sockets: Sockets,
     /// The pool for connections with TLS. It is created at the first use, and again when a
     /// certificate file changes; connections of the old pool finish their requests.
-    secure: Watched<Pool>,
+    secure: Watched<Secure>,
+}
+
+/// The connections with TLS.
+struct Secure {
+    pool: Pool,
+    /// Opens connections for downloads.
+    connector: Connector,
+    sockets: Sockets,
+}
+
+/// The result of [`Transport::download`].
+pub(super) enum Begun {
+    Answered(Answer),
+    /// Nothing was sent, because the request is one for hyper's pool. A connection may have been opened for it.
+    ForPool(Option<Stream>),
 }
 
 impl Transport {
@@ -79,6 +101,72 @@ impl Transport {
             options: options.clone(),
             proxy,
         }
+    }
+
+    /// Returns true if requests for this URL may use [`Transport::download`].
+    pub(super) fn can_download(&self, uri: &Uri) -> bool {
+        let options = &self.options;
+        let is_proxied = |proxy: &Arc<Proxy>| proxy.intercept(uri).is_some();
+        let needs_pool = options.only_http2 || options.is_watching || options.keeps_none;
+        !needs_pool && !self.proxy.as_ref().is_some_and(is_proxied)
+    }
+
+    /// Sends the bytes of a GET request with HTTP/1.1. Repeats it if a kept connection was closed at that moment.
+    pub(super) async fn download(&self, uri: &Uri, request: &[u8]) -> anyhow::Result<Begun> {
+        let server = uri.authority().context("the URL has no host")?;
+        let is_secure = uri.scheme() == Some(&Scheme::HTTPS);
+        let secure = match is_secure {
+            true => Some(Box::pin(self.secure()).await?),
+            false => None,
+        };
+        let (connector, sockets) = match &secure {
+            Some(secure) if secure.sockets.is_left_to_pool(server) => {
+                return Ok(Begun::ForPool(None));
+            }
+            Some(secure) => (&secure.connector, &secure.sockets),
+            None => (&self.connector, &self.sockets),
+        };
+        loop {
+            let kept = sockets.take(server);
+            let is_new = kept.is_none();
+            let stream = match kept {
+                Some(stream) => stream,
+                None => {
+                    let opening = connector.clone().call(uri.clone());
+                    opening.await.map_err(CannotConnect)?
+                }
+            };
+            if is_new && is_secure && stream.is_http2() {
+                sockets.leave_to_pool(server);
+                return Ok(Begun::ForPool(Some(stream)));
+            }
+            let answer = match Download::begin(sockets, server, stream, request).await {
+                Err(_) if !is_new => continue,
+                answer => answer?,
+            };
+            if let Answer::Unusual(response) = &answer {
+                if !is_new && is_late(response) {
+                    continue;
+                }
+                // The pool follows the redirect, and some servers take only one connection at a time.
+                if is_secure && response.status().is_redirection() {
+                    sockets.leave_to_pool(server);
+                }
+            }
+            return Ok(Begun::Answered(answer));
+        }
+    }
+
+    /// Does the same as [`Transport::request`]. If the pool needs a connection, it takes `opened`.
+    pub(super) async fn request_with(
+        &self,
+        opened: Option<Stream>,
+        repeat: Repeat,
+        make: impl Fn() -> Request<Full<Bytes>>,
+    ) -> anyhow::Result<Response<Incoming>> {
+        OPENED
+            .scope(Cell::new(opened), self.request(repeat, make))
+            .await
     }
 
     /// Sends the request that `make` creates. Repeats it if a kept connection was closed at that moment.
@@ -135,13 +223,9 @@ impl Transport {
                 sent = Instant::now();
                 self.plain.request(request).await
             } else {
-                let pool = self
-                    .secure
-                    .current(|files| self.secure_pool(files))
-                    .await
-                    .context("tls_config")?;
+                let secure = self.secure().await?;
                 sent = Instant::now();
-                pool.request(request).await
+                secure.pool.request(request).await
             };
             match repeat.pause(&answer, sent, repeats) {
                 None => return answer.map_err(|error| explain(error.into())),
@@ -152,7 +236,12 @@ impl Transport {
         }
     }
 
-    fn secure_pool(&self, files: &[Vec<u8>]) -> anyhow::Result<Pool> {
+    async fn secure(&self) -> anyhow::Result<Arc<Secure>> {
+        let secure = self.secure.current(|files| self.secure_pool(files));
+        secure.await.context("tls_config")
+    }
+
+    fn secure_pool(&self, files: &[Vec<u8>]) -> anyhow::Result<Secure> {
         let to_proxy = tls::config(&self.options.tls, files)?;
         let mut to_server = to_proxy.clone();
         if self.options.only_http2 {
@@ -174,7 +263,11 @@ impl Transport {
             names,
         };
         let connector = Connector::new(&self.options, Some(Arc::new(tls)), self.proxy.clone());
-        Ok(pool(connector, &self.options))
+        Ok(Secure {
+            pool: pool(connector.clone(), &self.options),
+            connector,
+            sockets: Sockets::secure(),
+        })
     }
 }
 
@@ -411,6 +504,9 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        Box::pin(self.clone().connect(uri))
+        match OPENED.try_with(Cell::take) {
+            Ok(Some(stream)) => Box::pin(std::future::ready(Ok(stream))),
+            _ => Box::pin(self.clone().connect(uri)),
+        }
     }
 }

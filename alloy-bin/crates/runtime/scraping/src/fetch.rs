@@ -4,9 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
-use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, Request, StatusCode, Uri, header};
-use http_body_util::BodyExt;
+use http::{HeaderName, HeaderValue, StatusCode, Uri, header};
 
 use super::body::{Body, Costs, LIGHT_BYTES};
 use super::in_flight::{Budget, InFlight};
@@ -16,6 +14,8 @@ use alloy_system::memory::{self, Reservation};
 
 /// The highest factor by which the buffer of a page grows at once, on the way to the size of the last page.
 const GROWTH_MAX: usize = 8;
+
+static TIMEOUT_HEADER: HeaderName = HeaderName::from_static("x-prometheus-scrape-timeout-seconds");
 
 /// Fetches pages for all targets of a component.
 #[derive(Clone)]
@@ -174,50 +174,47 @@ impl Fetcher {
         limits: &Limits,
         last_bytes: usize,
     ) -> anyhow::Result<Fetched> {
-        let mut request = Request::new(Bytes::new());
-        *request.uri_mut() = url.clone();
         let encoding = match limits.compression {
             Compression::Gzip => "gzip",
             Compression::Identity => "identity",
         };
         let timeout = HeaderValue::from_str(&limits.timeout.as_secs_f64().to_string())?;
-        let headers = request.headers_mut();
-        headers.insert(header::ACCEPT, HeaderValue::from_str(accept)?);
-        headers.insert(header::ACCEPT_ENCODING, HeaderValue::from_static(encoding));
-        headers.insert("x-prometheus-scrape-timeout-seconds", timeout);
-        let response = self
+        let headers = [
+            (header::ACCEPT, HeaderValue::from_str(accept)?),
+            (header::ACCEPT_ENCODING, HeaderValue::from_static(encoding)),
+            (TIMEOUT_HEADER.clone(), timeout),
+        ];
+        let mut response = self
             .http
-            .send(request)
+            .download(url, &headers)
             .await
             .context("cannot ask the target")?;
-        if response.status() == StatusCode::BAD_REQUEST {
+        if response.status == StatusCode::BAD_REQUEST {
             // Servers that expect TLS say so in a short text.
-            let text = alloy_http::read(response, 4096).await.unwrap_or_default();
-            let cause = explain_bad_request(&text).map(|cause| format!(": {cause}"));
+            let text = response.next_piece().await.unwrap_or_default();
+            let cause = explain_bad_request(text).map(|cause| format!(": {cause}"));
             bail!(
                 "the target answered with status 400 Bad Request{}",
                 cause.unwrap_or_default()
             );
         }
-        if response.status() != StatusCode::OK {
-            bail!("the target answered with status {}", response.status());
+        if response.status != StatusCode::OK {
+            bail!("the target answered with status {}", response.status);
         }
-        let content_type = text(response.headers(), header::CONTENT_TYPE);
-        let encoding = text(response.headers(), header::CONTENT_ENCODING).unwrap_or_default();
+        let content_type = response.content_type.take();
+        let encoding = response.content_encoding.take().unwrap_or_default();
         let is_named = |name: &str| encoding.eq_ignore_ascii_case(name);
         let is_gzip = is_named("gzip") || is_named("x-gzip");
         let is_known = is_gzip || is_named("identity") || encoding.is_empty();
-        let mut stream = response.into_body();
         let mut body = Vec::new();
         let mut in_flight = InFlight::new(self.budget.clone());
         let mut memory = reservation(limits.timeout);
-        while let Some(frame) = in_flight.in_time(stream.frame()).await? {
-            let Ok(data) = frame
-                .context("the target broke off its answer")?
-                .into_data()
-            else {
-                continue;
-            };
+        loop {
+            let data = in_flight.in_time(response.next_piece()).await?;
+            let data = data.context("the target broke off its answer")?;
+            if data.is_empty() {
+                break;
+            }
             let length = body.len() + data.len();
             if length > limits.body_bytes {
                 return Err(TooLarge(limits.body_bytes).into());
@@ -238,7 +235,7 @@ impl Fetcher {
                 .resize_soon(length)
                 .await
                 .map_err(|shortage| as_page_error(shortage.into()))?;
-            body.extend_from_slice(&data);
+            body.extend_from_slice(data);
         }
         if !is_gzip && body.len() >= limits.body_bytes {
             return Err(TooLarge(limits.body_bytes).into());
@@ -257,17 +254,13 @@ impl Fetcher {
     }
 }
 
-fn text(headers: &HeaderMap, name: header::HeaderName) -> Option<String> {
-    headers.get(name)?.to_str().ok().map(str::to_owned)
-}
-
 #[cfg(test)]
 mod tests {
     use std::net::SocketAddr;
 
     use alloy_http::HttpClientOptions;
     use alloy_testing::server::{self, Handler, HangUp, Server, answer};
-    use http::Response;
+    use http::{Request, Response};
     use hyper::body::Incoming;
 
     use super::*;
