@@ -7,6 +7,7 @@
 //! | `spec.rs` | a target's labels -> its URL and the labels of its samples |
 //! | `slots.rs` | the times of the scrapes: a pure function of the target's key |
 //! | `schedule.rs` | the choice of the next slot, on a clock that may be set |
+//! | `tick.rs` | scrapes that begin together, and pass their samples on together |
 //! | `slot_file.rs` | the last slot of each target, for a restart |
 //! | `fetch.rs` | one GET request with limits |
 //! | `metrics.rs` | metrics |
@@ -55,6 +56,7 @@ mod slots;
 mod spec;
 mod target;
 mod target_labels;
+mod tick;
 
 pub use fetch::{Compression, Fetcher, Limits};
 pub use metrics::{ScrapeMetrics, ScrapeMetrics as ScrapeFigures};

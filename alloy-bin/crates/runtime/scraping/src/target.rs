@@ -3,8 +3,8 @@
 pub(crate) mod given_page;
 mod preview;
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
@@ -22,6 +22,7 @@ use super::settings::Settings;
 use super::shared_target::{Discard, SharedTarget};
 use super::slots::{Slots, Stamp};
 use super::spec::Spec;
+use super::tick::{Tick, Ticks};
 use alloy_component::{ConsumeError, Fanout, Fault, Reason, discard, report};
 use alloy_formats::telemetry::{SampleBatch, Work, shared_lane};
 use alloy_formats::{Format, TextFormat};
@@ -68,6 +69,9 @@ const DOUBT_PAUSE: Duration = Duration::from_millis(50);
 /// Maximum size of a page that is handed over, in compressed form. It is the maximum size of a
 /// key's state without the slot. A series takes 5 to 90 bytes.
 const SERIES_BYTES_MAX: usize = 60 * 1024;
+
+/// The ticks of all components, because several usually write to the same WAL.
+static TICKS: LazyLock<Ticks> = LazyLock::new(Ticks::default);
 
 /// The state of a target before it is started here.
 #[derive(Debug, Default)]
@@ -378,6 +382,8 @@ struct TargetScraper {
     /// Set if the members of a cluster share the target.
     shared: Option<Box<SharedTarget>>,
     failing: bool,
+    /// True if the next scrape takes part in a [`Tick`].
+    joins_tick: bool,
     /// One bit for each of the last scrapes, which is set if it failed and the one before did not.
     new_failures: u16,
     /// The size of the last page as it was received.
@@ -404,6 +410,7 @@ impl TargetScraper {
             shared: None,
             memory: None,
             failing: false,
+            joins_tick: false,
             new_failures: 0,
             received_bytes: 0,
         }
@@ -532,6 +539,8 @@ impl TargetScraper {
         started: Instant,
         counts: &mut Counts,
     ) -> Result<(anyhow::Result<(Found, usize)>, Duration), Discard> {
+        let interval = self.settings.interval;
+        let tick = self.joins_tick.then(|| TICKS.join(interval));
         let scraped = match self.shared.as_deref().map(SharedTarget::reconnected) {
             Some(reconnected) => tokio::select! {
                 scraped = self.page(time_ms, counts) => scraped,
@@ -540,6 +549,11 @@ impl TargetScraper {
             None => self.page(time_ms, counts).await,
         };
         let duration = started.elapsed();
+        self.joins_tick = scraped.is_ok() && Tick::admits(duration, counts.scraped, interval);
+        // IMPORTANT: the checks below come after the wait, in which the member may lose the target.
+        if let Some(tick) = tick.filter(|_| self.joins_tick) {
+            tick.wait_for_others(interval).await;
+        }
         match (&mut self.shared, &scraped) {
             (Some(shared), Ok(_)) => shared.check_success(started).await?,
             (Some(shared), Err(_)) if self.failing => shared.check_repeated_failure(started)?,
