@@ -441,9 +441,8 @@ impl Scraper {
                     seconds: 0,
                 },
             );
-            if let Err(error) = slots.note(key, slot_ms) {
-                tracing::debug!(%error, "cannot note a slot; a restart will wait for the target's next one");
-            }
+            slots.stage(key, slot_ms);
+            write_slots(slots.clone())
         };
         let scraping = crate::live_with(
             spec.clone(),
@@ -588,6 +587,14 @@ fn open_slots(storage: &Path) -> anyhow::Result<Arc<SlotFile>> {
     Ok(Arc::new(slots.with_context(|| {
         format!("cannot keep slots in {}", storage.display())
     })?))
+}
+
+/// Writes the staged slots. The other targets that are ready stage theirs first, so that one write serves all.
+async fn write_slots(slots: Arc<SlotFile>) {
+    tokio::task::yield_now().await;
+    if let Err(error) = slots.write_staged() {
+        tracing::debug!(%error, "cannot note a slot; a restart will wait for the target's next one");
+    }
 }
 
 /// A target that this member scrapes.

@@ -7,17 +7,20 @@
 //! | key      | slot ms  | checksum | the next target ...
 //! +----------+----------+----------+---
 //! ```
-//! The numbers are little-endian. An entry is overwritten in place by one plain write after each
+//! The numbers are little-endian. An entry is overwritten in place by a plain write after each
 //! scrape whose samples are stored, and is never synced: it is exact after the death of the
 //! process. After power loss an entry may be too old, and its next slot is then taken twice, with
 //! the same time. In a cluster the other members know the correct slot, and are asked first.
+//!
+//! Targets get their places in the order of their first scrapes. So those of one tick are usually
+//! neighbours, and share one write.
 
 use std::collections::HashMap;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::sync::Mutex;
+use std::sync::{Mutex, MutexGuard};
 
 use alloy_system::storage;
 
@@ -38,6 +41,8 @@ struct Places {
     of: HashMap<u64, usize>,
     free: Vec<usize>,
     end: usize,
+    /// The entries that wait for their write, with their places.
+    staged: Vec<(usize, [u8; ENTRY_BYTES])>,
 }
 
 impl SlotFile {
@@ -88,35 +93,61 @@ impl SlotFile {
 
     /// Saves that the target's slot is taken.
     pub fn note(&self, key: u64, slot_ms: i64) -> io::Result<()> {
-        let Some(place) = self.place(key) else {
-            return Ok(());
-        };
-        self.file
-            .write_all_at(&encode(key, slot_ms), (place * ENTRY_BYTES) as u64)
+        self.stage(key, slot_ms);
+        self.write_staged()
+    }
+
+    /// Notes that the target's slot is taken. [`SlotFile::write_staged`] saves it.
+    pub(crate) fn stage(&self, key: u64, slot_ms: i64) {
+        let mut places = self.places();
+        if let Some(place) = places.find_or_add(key) {
+            places.staged.push((place, encode(key, slot_ms)));
+        }
+    }
+
+    /// Saves the staged slots of all targets. Entries that cannot be written are discarded.
+    pub(crate) fn write_staged(&self) -> io::Result<()> {
+        // The lock is held during the writes, so that an entry never overtakes a newer one.
+        let mut places = self.places();
+        let mut staged = std::mem::take(&mut places.staged);
+        staged.sort_by_key(|(place, _)| *place);
+        let mut result = Ok(());
+        for run in staged.chunk_by(|one, next| one.0 + 1 == next.0) {
+            let entries: Vec<_> = run.iter().map(|(_, entry)| *entry).collect();
+            let offset = (run[0].0 * ENTRY_BYTES) as u64;
+            result = result.and(self.file.write_all_at(entries.as_flattened(), offset));
+        }
+        result
     }
 
     /// Frees the entry of a target that was removed or that another member scrapes now.
     pub fn forget(&self, key: u64) -> io::Result<()> {
-        let mut places = self.places.lock().expect("no code panics while holding it");
+        let mut places = self.places();
         let Some(place) = places.of.remove(&key) else {
             return Ok(());
         };
+        places.staged.retain(|(staged, _)| *staged != place);
         places.free.push(place);
         self.file
             .write_all_at(&[0; ENTRY_BYTES], (place * ENTRY_BYTES) as u64)
     }
 
-    fn place(&self, key: u64) -> Option<usize> {
-        let mut places = self.places.lock().expect("no code panics while holding it");
-        if let Some(place) = places.of.get(&key) {
+    fn places(&self) -> MutexGuard<'_, Places> {
+        self.places.lock().expect("no code panics while holding it")
+    }
+}
+
+impl Places {
+    fn find_or_add(&mut self, key: u64) -> Option<usize> {
+        if let Some(place) = self.of.get(&key) {
             return Some(*place);
         }
-        let place = places.free.pop().or_else(|| {
-            let end = places.end;
-            places.end += usize::from(end < ENTRIES_MAX);
+        let place = self.free.pop().or_else(|| {
+            let end = self.end;
+            self.end += usize::from(end < ENTRIES_MAX);
             (end < ENTRIES_MAX).then_some(end)
         })?;
-        places.of.insert(key, place);
+        self.of.insert(key, place);
         Some(place)
     }
 }
@@ -216,6 +247,23 @@ mod tests {
                 .unwrap()
                 .len(),
             3 * ENTRY_BYTES as u64
+        );
+    }
+
+    #[test]
+    fn staged_slots_are_written_to_their_own_places() {
+        let folder = tempfile::tempdir().unwrap();
+        let first = SlotFile::open(folder.path(), 0, LONG).unwrap();
+        (1..=6).for_each(|key| first.note(key, 10).unwrap());
+        for (key, slot_ms) in [(5, 25), (2, 21), (1, 20), (6, 26), (2, 22), (4, 24)] {
+            first.stage(key, slot_ms);
+        }
+        first.forget(6).unwrap();
+        first.write_staged().unwrap();
+        let second = SlotFile::open(folder.path(), 100, LONG).unwrap();
+        assert_eq!(
+            [1, 2, 3, 4, 5, 6].map(|key| second.last_life(key)),
+            [Some(20), Some(22), Some(10), Some(24), Some(25), None]
         );
     }
 

@@ -206,17 +206,20 @@ pub fn live(
         settings,
         shared,
         before,
-        move |slot_ms, outcome, _, _| taken(slot_ms, outcome),
+        move |slot_ms, outcome, _, _| {
+            taken(slot_ms, outcome);
+            async {}
+        },
         stop,
     )
 }
 
 /// Does the same as [`live`]. With a [`Keeper`], the members of a cluster share the target. `taken` also gets the error
-/// if the receivers have refused the samples, and the target's series.
+/// if the receivers have refused the samples, and the target's series. The target continues when its future has ended.
 ///
 /// Tens of thousands of these futures may wait, so all values are made before the first wait: the future would keep
 /// the arguments, too.
-pub(crate) fn live_with(
+pub(crate) fn live_with<F: Future<Output = ()> + Send>(
     spec: Arc<Spec>,
     settings: Arc<Settings>,
     shared: (
@@ -226,7 +229,7 @@ pub(crate) fn live_with(
         Option<Keeper>,
     ),
     before: Before,
-    taken: impl Fn(i64, Outcome, Option<ConsumeError>, &KnownSeries) + Send + Sync,
+    taken: impl Fn(i64, Outcome, Option<ConsumeError>, &KnownSeries) -> F + Send + Sync,
     stop: CancellationToken,
 ) -> impl Future<Output = Ended> + Send {
     let (fetcher, receivers, metrics, keeper) = shared;
@@ -277,31 +280,36 @@ pub(crate) fn live_with(
                 .fetch_add(u64::from(is_late), Ordering::Relaxed);
             // The future is allocated on the heap while the scrape runs: the state of a request has
             // several KiB, and most targets wait most of the time.
-            match Box::pin(scraper.scrape(slots.stamp(time_ms, earliest_ms).time_ms, &stop)).await {
-                Ok((outcome, refusal)) => {
-                    let Stamp {
-                        time_ms,
-                        done_ms,
-                        next_earliest_ms,
-                    } = slots.stamp(time_ms, earliest_ms);
-                    if let Some(passed_ms) =
-                        last_time_ms.and_then(|last| u64::try_from(time_ms - last).ok())
-                    {
-                        scraper
-                            .metrics
-                            .interval(scraper.settings.interval, Duration::from_millis(passed_ms));
+            let noting =
+                match Box::pin(scraper.scrape(slots.stamp(time_ms, earliest_ms).time_ms, &stop))
+                    .await
+                {
+                    Ok((outcome, refusal)) => {
+                        let Stamp {
+                            time_ms,
+                            done_ms,
+                            next_earliest_ms,
+                        } = slots.stamp(time_ms, earliest_ms);
+                        if let Some(passed_ms) =
+                            last_time_ms.and_then(|last| u64::try_from(time_ms - last).ok())
+                        {
+                            scraper.metrics.interval(
+                                scraper.settings.interval,
+                                Duration::from_millis(passed_ms),
+                            );
+                        }
+                        (last_slot_ms, last_time_ms) = (Some(done_ms), Some(time_ms));
+                        earliest_ms = next_earliest_ms;
+                        taken(done_ms, outcome, refusal, &scraper.series)
                     }
-                    (last_slot_ms, last_time_ms) = (Some(done_ms), Some(time_ms));
-                    earliest_ms = next_earliest_ms;
-                    taken(done_ms, outcome, refusal, &scraper.series);
-                }
-                Err(Discard::Repeat) => continue,
-                Err(Discard::Skip) => {
-                    schedule.done(slots.last(now_ms()).max(slot_ms), Clocks::read());
-                    continue;
-                }
-            }
+                    Err(Discard::Repeat) => continue,
+                    Err(Discard::Skip) => {
+                        schedule.done(slots.last(now_ms()).max(slot_ms), Clocks::read());
+                        continue;
+                    }
+                };
             schedule.done(slot_ms, Clocks::read());
+            noting.await;
         }
         let ended_ms = match (last_slot_ms, last_time_ms) {
             (Some(slot_ms), Some(time_ms)) => slots.end(slot_ms, now_ms()).max(time_ms + 1),

@@ -48,7 +48,7 @@ fn begin(world: &World, shard: &Shard, receiver: Arc<dyn Consumer<SampleBatch>>)
         settings,
         shared,
         Before::default(),
-        |_, _, _, _| {},
+        |_, _, _, _| async {},
         stop.clone(),
     );
     Living {
