@@ -203,7 +203,8 @@ fn of_fault(hit: &Hit, run: &Run) -> Vec<Budget> {
 fn of_death(hit: &Hit, run: &Run, until: Ms) -> Vec<Budget> {
     let at = hit.fault.at;
     let is_endpoint_slow = run.hits.iter().any(|Hit { fault, .. }| {
-        fault.kind == Kind::SlowEndpoint && fault.at <= at && at <= fault.end() + SLOW_ANSWER_MS
+        let last_answer = fault.end() + SLOW_ANSWER_MS;
+        fault.kind == Kind::SlowEndpoint && (fault.at..=last_answer + LAST_MS).contains(&at)
     });
     let answer_ms = if is_endpoint_slow { SLOW_ANSWER_MS } else { 0 };
     let mut last = accepted(run, &hit.processes, at - LAST_MS..=until);
@@ -358,10 +359,10 @@ pub(crate) fn of_old_states(run: &Run) -> Vec<Budget> {
         let is_of_rival = run.hits.iter().any(|hit| {
             let is_apart = hit.fault.kind.is_partition()
                 || matches!(hit.fault.kind, Kind::Stall | Kind::OneWayLink);
-            is_apart
-                && hit.overlaps(run)
-                && (hit.fault.at - LAST_MS - ROW_MS..=hit.fault.end() + PAUSE_MS)
-                    .contains(&restart.first.due())
+            let times = hit.fault.at - LAST_MS - ROW_MS..=hit.fault.end() + PAUSE_MS;
+            // The state of a feed that is replayed stays at its first undelivered row.
+            let is_replayed = restart.first.key >= REPLAYED && hit.pending.contains(&restart.first);
+            is_apart && hit.overlaps(run) && (times.contains(&restart.first.due()) || is_replayed)
         });
         if has_reason && !restart.has_state_in_reach || is_of_rival {
             budgets.push(Budget::new(
