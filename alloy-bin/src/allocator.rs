@@ -8,11 +8,11 @@ use std::time::Duration;
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// jemalloc's settings: two arenas instead of four for each core, threads that keep few freed buffers and none above 32 KiB,
-/// no padding of large buffers, and memory that is given back after a second, or at once from 1 MiB on. Each request needs
+/// no padding of large buffers, and memory that is given back after five seconds, or at once from 1 MiB on. Each request needs
 /// several buffers of 8 to 32 KiB; without the threads' caches for them, small pages take 8 % more CPU time.
 ///
 /// [`keep_small`] stands in for a thread of jemalloc's own, because with one, buffers above 8 MiB are kept for that
-/// second, too: a page at the limit of its size then costs 660 MiB instead of less than 600. `_RJEM_MALLOC_CONF` in the
+/// time, too: a page at the limit of its size then costs 660 MiB instead of less than 600. `_RJEM_MALLOC_CONF` in the
 /// environment changes the settings at the start.
 // SAFETY: jemalloc reads this symbol as `const char *`. A reference to an array is a pointer to its first
 // byte, and the text ends with a zero. jemalloc's own definition is weak, so that this one replaces it.
@@ -21,7 +21,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 #[used]
 static SETTINGS: &[u8; 188] = b"narenas:2,\
     tcache_max:32768,tcache_nslots_large:4,tcache_nslots_small_min:4,tcache_nslots_small_max:40,\
-    cache_oblivious:false,dirty_decay_ms:1000,muzzy_decay_ms:0,oversize_threshold:1048576\0";
+    cache_oblivious:false,dirty_decay_ms:5000,muzzy_decay_ms:0,oversize_threshold:1048576\0";
 
 /// The interval at which freed memory is looked for.
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);

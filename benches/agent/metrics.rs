@@ -48,6 +48,7 @@ pub(crate) async fn scrape(
             watched.cpu_s / samples * 1e6,
             3,
         ),
+        Cell::cost("cores", watched.cpu_s / watched.seconds, 4),
         Cell::cost("MiB, median", watched.rss_mib, 1),
         Cell::cost("MiB, private", watched.private_mib, 1),
         Cell::cost("MiB, peak", watched.peak_mib, 1),

@@ -16,8 +16,8 @@ use super::sockets::Sockets;
 use super::stream::Stream;
 use super::usual::{Framing, Head, Step};
 
-/// The most bytes of one read. The buffer exists only during a request.
-const BUFFER_BYTES: usize = 16 << 10;
+/// The most bytes of one read. The buffer exists only during a request. The allocator caches many buffers of up to this size.
+const BUFFER_BYTES: usize = 14 << 10;
 /// The head that lets hyper continue a body at the start of a chunk.
 const CHUNKED_HEAD: &[u8] = b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n";
 

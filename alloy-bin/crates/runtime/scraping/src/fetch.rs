@@ -157,8 +157,8 @@ impl Fetcher {
         limits: &Limits,
         last_bytes: usize,
     ) -> anyhow::Result<Fetched> {
-        match tokio::time::timeout(limits.timeout, self.get(url, accept, limits, last_bytes)).await
-        {
+        let get = std::pin::pin!(self.get(url, accept, limits, last_bytes));
+        match tokio::time::timeout(limits.timeout, get).await {
             Ok(result) => result,
             Err(_) => bail!(
                 "no complete answer within {:?} (scrape_timeout)",

@@ -471,9 +471,13 @@ impl TargetScraper {
             }
             (refusal, samples, batch.len())
         };
-        let (refusal, samples, offered) = match &memory {
-            Some(memory) => memory.process(pass_on).await,
-            None => pass_on.await,
+        let (refusal, samples, offered) = {
+            // Each future that takes this one by value would have room for a copy of it.
+            let pass_on = std::pin::pin!(pass_on);
+            match &memory {
+                Some(memory) => memory.process(pass_on).await,
+                None => pass_on.await,
+            }
         };
         work.set("alloy.samples", samples);
         if let Some(error) = &refusal {
