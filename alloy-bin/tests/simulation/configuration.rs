@@ -19,6 +19,8 @@ pub(crate) enum Workload {
     Mirror,
     /// The agents read shared files, and each reads a file of its own machine.
     Files,
+    /// The lines also go to a second endpoint, which never fails.
+    MirroredFiles,
     /// Clients push traces, which are sampled, and deltas.
     Pushes,
 }
@@ -34,8 +36,13 @@ pub(crate) struct Configuration {
 
 impl Workload {
     pub(crate) fn of(seed: u64) -> Workload {
-        use Workload::{Files, Mirror, OnlyScrapes, Pushes};
-        [OnlyScrapes, Files, Pushes, Mirror][seed as usize % 4]
+        match seed % 8 {
+            0 | 4 => Workload::OnlyScrapes,
+            1 => Workload::Files,
+            5 => Workload::MirroredFiles,
+            2 | 6 => Workload::Pushes,
+            _ => Workload::Mirror,
+        }
     }
 }
 
@@ -97,18 +104,26 @@ prometheus.remote_write "store" {{ endpoint {{ url = "http://{ENDPOINTS}/samples
     }
 
     fn other_pipelines(&self) -> String {
+        let line_mirror = match self.workload {
+            Workload::MirroredFiles => {
+                format!(
+                    r#"endpoint {{ url = "http://{ENDPOINTS}/mirror/lines"; max_backoff_period = "2s" }}"#
+                )
+            }
+            _ => String::new(),
+        };
         match self.workload {
             Workload::OnlyScrapes => String::new(),
             Workload::Mirror => format!(
                 r#"prometheus.remote_write "mirror" {{ endpoint {{ url = "http://{ENDPOINTS}/mirror" }}; wal {{ segment_bytes = "1MiB" }} }}"#
             ),
-            Workload::Files => format!(
+            Workload::Files | Workload::MirroredFiles => format!(
                 r#"
 local.file_match "shared" {{ path_targets = [{{ __path__ = "{SHARED_GLOB}" }}]; sync_period = "{REFRESH_MS}ms" }}
 loki.source.file "shared" {{ targets = local.file_match.shared.targets; forward_to = [loki.write.store.receiver]; clustering {{ enabled = true }} }}
 local.file_match "own" {{ path_targets = [{{ __path__ = "{LOCAL_GLOB}" }}]; sync_period = "{REFRESH_MS}ms" }}
 loki.source.file "own" {{ targets = local.file_match.own.targets; forward_to = [loki.write.store.receiver] }}
-loki.write "store" {{ endpoint {{ url = "http://{ENDPOINTS}/lines"; max_backoff_period = "2s" }}; wal {{ segment_bytes = "1MiB" }} }}
+loki.write "store" {{ endpoint {{ url = "http://{ENDPOINTS}/lines"; max_backoff_period = "2s" }}; {line_mirror}; wal {{ segment_bytes = "1MiB" }} }}
 "#
             ),
             Workload::Pushes => format!(

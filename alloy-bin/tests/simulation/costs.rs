@@ -18,7 +18,7 @@ const POSITION_HOLDERS: usize = 3;
 pub(crate) fn rules(stream: Stream) -> Rules {
     let (keys, budgets): (_, fn(&Run) -> Vec<Budget>) = match stream {
         Stream::Samples | Stream::Mirror => (0..TARGETS, of_samples),
-        Stream::SharedLines => (SHARED_FILES, of_shared_lines),
+        Stream::SharedLines | Stream::MirroredLines => (SHARED_FILES, of_shared_lines),
         Stream::LocalLines => (0..0, of_local_lines),
         Stream::Spans => (0..0, of_spans),
         Stream::Deltas => (0..0, of_deltas),
@@ -47,9 +47,16 @@ fn of_samples(run: &Run) -> Vec<Budget> {
     budgets.push(budget(Harm::Lost, run.passed_by_clocks.clone()));
     for hit in run.hits.iter().filter(|hit| hit.is_failure()) {
         let (at, end) = (hit.fault.at, hit.fault.end());
+        // A member that returns from a stall asks the others before it scrapes.
+        let is_plain_stall = hit.fault.kind == Kind::Stall && !hit.overlaps(run);
+        let until = if is_plain_stall {
+            at + DETECTION_MS
+        } else {
+            end + TAKEOVER_MS
+        };
         let twice = items(run, |item| {
             let steps = &run.history.items[&item].accepted;
-            let is_near = (at - SLOT_MS..=end + TAKEOVER_MS).contains(&item.due());
+            let is_near = (at - SLOT_MS..=until).contains(&item.due());
             is_near && steps.len() > 1 && steps.iter().any(|step| hit.processes.contains(&step.by))
         });
         budgets.push(budget(Harm::Doubled, twice));

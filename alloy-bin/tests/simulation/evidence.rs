@@ -15,6 +15,7 @@ pub(crate) enum Stream {
     Samples,
     Mirror,
     SharedLines,
+    MirroredLines,
     LocalLines,
     Spans,
     Deltas,
@@ -57,6 +58,15 @@ pub(crate) struct Losses {
 }
 
 impl Stream {
+    /// Returns true if the endpoint never fails.
+    pub(crate) fn is_mirror(self) -> bool {
+        matches!(self, Stream::Mirror | Stream::MirroredLines)
+    }
+
+    pub(crate) fn is_of_shared_files(self) -> bool {
+        matches!(self, Stream::SharedLines | Stream::MirroredLines)
+    }
+
     pub(crate) fn of_push(item: Item) -> Stream {
         match item.key {
             DELTAS => Stream::Deltas,
@@ -72,6 +82,11 @@ impl Evidence {
             Workload::OnlyScrapes => &[],
             Workload::Mirror => &[Stream::Mirror],
             Workload::Files => &[Stream::SharedLines, Stream::LocalLines],
+            Workload::MirroredFiles => &[
+                Stream::SharedLines,
+                Stream::MirroredLines,
+                Stream::LocalLines,
+            ],
             Workload::Pushes => &[Stream::Spans, Stream::Deltas],
         };
         let mut run = Run::default();
@@ -126,14 +141,14 @@ impl Evidence {
     }
 
     /// A line with a second timestamp has been read twice.
-    pub(crate) fn note_stored_line(&mut self, item: Item, step: Step) {
-        if self.unjudged_lines.contains(&item) {
+    pub(crate) fn note_stored_line(&mut self, stream: Stream, item: Item, step: Step) {
+        if self.unjudged_lines.contains(&item) || stream.is_mirror() && !item.is_of_feed() {
             return;
         }
         if !item.is_of_feed() {
             return self.run(Stream::LocalLines).history.store(item, step);
         }
-        let history = &mut self.run(Stream::SharedLines).history;
+        let history = &mut self.run(stream).history;
         if !history.items[&item].stored.is_empty() {
             history.accept(item, step);
         }

@@ -31,7 +31,7 @@ pub(crate) struct Files {
     local: BTreeMap<Host, Item>,
     next_local_key: Key,
     rotations: u64,
-    stored: BTreeSet<(Item, i64, i32)>,
+    stored: BTreeSet<(Stream, Item, i64, i32)>,
 }
 
 impl Files {
@@ -64,7 +64,11 @@ impl World {
     pub(crate) fn write_line(&mut self, key: Key) {
         let item = Item::latest(key, self.now).unwrap();
         write_at_time(&self.files.shared_path(key), &line(item), self.now);
-        self.note_line(Stream::SharedLines, item, 0);
+        for stream in [Stream::SharedLines, Stream::MirroredLines] {
+            if self.evidence.has(stream) {
+                self.note_line(stream, item, 0);
+            }
+        }
         for host in self.running() {
             if key == SHARED_FILES.start {
                 self.write_local_line(host);
@@ -111,7 +115,7 @@ impl World {
         }
     }
 
-    pub(crate) fn receive_lines(&mut self, step: Step, body: &[u8]) -> Answer {
+    pub(crate) fn receive_lines(&mut self, stream: Stream, step: Step, body: &[u8]) -> Answer {
         let bytes = snap::raw::Decoder::new().decompress_vec(body).unwrap();
         let streams = PushRequest::decode(&bytes[..]).unwrap().streams;
         let mut lines = Vec::new();
@@ -127,7 +131,7 @@ impl World {
         let is_of_dead_shard = lines
             .iter()
             .any(|(item, ..)| has_lines_of_dead_shard(item.key));
-        if is_of_dead_shard && self.is_current(Kind::DeadShard) {
+        if is_of_dead_shard && !stream.is_mirror() && self.is_current(Kind::DeadShard) {
             return Answer::text(500, "internal error");
         }
         for (item, seconds, nanos) in lines {
@@ -135,8 +139,8 @@ impl World {
                 "  {item:?}, read at {}",
                 seconds * 1000 + i64::from(nanos) / 1_000_000 - EPOCH_MS as i64
             ));
-            if self.files.stored.insert((item, seconds, nanos)) {
-                self.evidence.note_stored_line(item, step);
+            if self.files.stored.insert((stream, item, seconds, nanos)) {
+                self.evidence.note_stored_line(stream, item, step);
             }
         }
         Answer::text(204, "")

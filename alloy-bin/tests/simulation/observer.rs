@@ -73,7 +73,7 @@ impl World {
         let mut others = self.running();
         others.retain(|host| !hosts.contains(host));
         for (stream, run) in &mut self.evidence.runs {
-            if *stream == Stream::Mirror && fault.kind.is_of_endpoint() {
+            if stream.is_mirror() && fault.kind.is_of_endpoint() {
                 continue;
             }
             let pending: BTreeSet<_> = run.history.pending().collect();
@@ -84,7 +84,7 @@ impl World {
                 let has_moved = run.hits.iter().any(|hit| {
                     hit.processes.contains(&first.by) && first.at <= hit.fault.end() + PAUSE_MS
                 });
-                if processes.contains(&first.by) || has_moved || *stream == Stream::SharedLines {
+                if processes.contains(&first.by) || has_moved || stream.is_of_shared_files() {
                     backlog_keys.insert(item.key);
                 }
             }
@@ -125,7 +125,7 @@ impl World {
             .iter()
             .filter(|hit| !hit.fault.kind.is_of_endpoint() && since <= hit.fault.end() + PAUSE_MS);
         if near.count() < 2 {
-            return;
+            return self.check_last_line(host);
         }
         let fault = Fault {
             at: self.now,
@@ -200,6 +200,15 @@ impl World {
         }
         let process = self.machines[host].member.as_ref().unwrap().process;
         self.evidence.reports.insert(process, losses);
+    }
+
+    /// Demands that a member has left nothing on its volume. The copy of its backlog would hide that.
+    fn check_last_line(&mut self, host: Host) {
+        let mark = format!(" m{host}: ");
+        let last = self.trace.lines().rfind(|line| line.contains(&mark));
+        if let Some(line) = last.filter(|line| !line.contains(r#"msg="stopped""#)) {
+            self.evidence.findings.push(format!("Left: {line}"));
+        }
     }
 
     fn hits(&mut self) -> impl Iterator<Item = &mut Hit> {

@@ -37,7 +37,7 @@ impl World {
     }
 
     fn serve_endpoint(&mut self, host: Host, step: Step, request: &Message, packet: &Packet) {
-        let can_fail = request.subject != "/mirror";
+        let can_fail = !request.subject.starts_with("/mirror");
         let has = |kind| can_fail && self.is_current(kind);
         let (is_away, is_flaky) = (has(Kind::Outage), has(Kind::FlakyEndpoint));
         let (is_slow, loses_answers) = (has(Kind::SlowEndpoint), has(Kind::LostAnswers));
@@ -83,7 +83,14 @@ impl World {
                 Vec::new(),
             ),
             "/mirror" => (self.receive_samples(Stream::Mirror, step, body), Vec::new()),
-            "/lines" => (self.receive_lines(step, body), Vec::new()),
+            "/lines" => (
+                self.receive_lines(Stream::SharedLines, step, body),
+                Vec::new(),
+            ),
+            "/mirror/lines" => (
+                self.receive_lines(Stream::MirroredLines, step, body),
+                Vec::new(),
+            ),
             "/v1/traces" => (Answer::text(200, ""), self.receive_spans(step, body)),
             // The exporter of OTLP also sends empty requests for the signals that it does not get.
             _ => (Answer::text(404, "not found"), Vec::new()),

@@ -121,7 +121,7 @@ impl World {
         }
         world.after(0, Event::Look);
         match workload {
-            Workload::Files => world.start_files(),
+            Workload::Files | Workload::MirroredFiles => world.start_files(),
             Workload::Pushes => world.start_clients(),
             Workload::OnlyScrapes | Workload::Mirror => {}
         }
