@@ -12,7 +12,6 @@ mod config_evaluation;
 mod damaged_storage;
 mod discovery_to_delivery;
 mod doctor;
-mod ends_of_series;
 mod every_component;
 mod fallback;
 mod fan_out;

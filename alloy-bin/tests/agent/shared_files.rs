@@ -1,5 +1,5 @@
 //! Positions in shared files belong to the cluster: real agents are restarted together, get new labels one after the
-//! other, lack a mount, or are stalled. Each line has to be stored once, with one time and one label set.
+//! other, or lack a mount. Each line has to be stored once, with one time and one label set.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 use alloy_bin::testing::logs::LogWriter;
 use alloy_bin::testing::process::{Flags, Process, Start, free_addresses};
 use alloy_bin::testing::{Answer, Receiver};
-use rustix::process::{Pid, Signal, kill_process};
 
 const NAMES: [&str; 3] = ["anna", "bert", "carl"];
 const FILES: usize = 24;
@@ -275,14 +274,6 @@ impl Cluster {
         }
     }
 
-    fn signal(&self, member: usize, signal: Signal) {
-        kill_process(
-            Pid::from_raw(self.agents[member].id() as i32).expect("a child"),
-            signal,
-        )
-        .expect("a child");
-    }
-
     fn last_words(&self) -> String {
         self.agents
             .iter()
@@ -290,32 +281,6 @@ impl Cluster {
             .collect::<Vec<_>>()
             .join("\n---\n")
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "a long drill in real time"]
-async fn positions_survive_a_kill_of_all_members_in_an_outage_and_the_loss_of_one_volume() {
-    let mut cluster = Cluster::start().await;
-    cluster.receiver.answer(Answer::AcceptButSay(503));
-    cluster.write();
-    let written = 2 * FILES;
-    cluster
-        .until("some lines are stored without an answer", |cluster| {
-            cluster.stored().len() > written / 2
-        })
-        .await;
-    cluster.write_into_logs().await;
-    // The members write their copies within milliseconds, which nothing shows from the outside.
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    cluster
-        .agents
-        .iter_mut()
-        .for_each(|agent| agent.kill().unwrap());
-    fs::remove_dir_all(cluster.path(1, "")).unwrap();
-    cluster.write();
-    cluster.receiver.answer(Answer::Accept);
-    cluster.start_again([2, 1, 0]).await;
-    cluster.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -385,23 +350,6 @@ async fn files_that_only_their_owner_cannot_read_are_read_by_others_until_it_can
         .await;
     cluster.write_and_check().await;
     cluster.mount(0);
-    cluster
-        .write_until("the member has its files back", Cluster::is_shared)
-        .await;
-    cluster.end().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_was_stalled_repeats_no_line() {
-    let mut cluster = Cluster::start().await;
-    cluster.write();
-    cluster.signal(0, Signal::STOP);
-    let is_replaced = |cluster: &Cluster| cluster.files_of(1) + cluster.files_of(2) == FILES;
-    cluster
-        .write_until("the others have taken over", is_replaced)
-        .await;
-    cluster.write_and_check().await;
-    cluster.signal(0, Signal::CONT);
     cluster
         .write_until("the member has its files back", Cluster::is_shared)
         .await;

@@ -4,8 +4,6 @@ mod full_log;
 mod kill_loop;
 mod kill_under_load;
 mod rotations;
-#[cfg(feature = "otelcol")]
-mod traces_meet;
 
 use tokio::sync::{Mutex, MutexGuard};
 

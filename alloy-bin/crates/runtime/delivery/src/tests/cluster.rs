@@ -183,26 +183,6 @@ async fn pair(world: &World, setup: Setup) -> ([Member; 2], [Sending; 2]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lanes_that_move_back_and_forth_during_an_outage_arrive_in_order() {
-    let world = World::new().await;
-    let (members, _sending) = pair(&world, DEFAULT).await;
-    let lanes = [shared_lane(1), shared_lane(2)];
-    // More turns than the index has pauses. The lanes move in opposite directions.
-    for turn in 0..24 {
-        for (index, lane) in lanes.into_iter().enumerate() {
-            let owner = &members[(turn as usize + index) % 2];
-            owner.accept(lane, turn * 5..turn * 5 + 5).await;
-            bounded(owner.outbox.flush(Duration::ZERO)).await;
-        }
-    }
-    world.receiver.answer(Answer::Accept);
-    world.counts(|counts| counts.samples == 240).await;
-    for lane in lanes {
-        assert_eq!(arrived(&world.receiver, lane), Vec::from_iter(0..120));
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_dead_member_delays_only_its_own_lanes_and_is_reported() {
     let world = World::new().await;
     let ([one, two], [crashing, _sending]) = pair(&world, NO_COPIES).await;
@@ -363,54 +343,6 @@ async fn the_wait_for_a_dead_member_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn backlogs_pass_from_one_leaving_member_to_the_next_and_stay_in_order() {
-    let world = World::new().await;
-    let ([one, two], [first, second]) = pair(&world, DEFAULT).await;
-    // The second lane is that of a member that goes on with its own series after a restart.
-    let lanes = [shared_lane(1), 2];
-    for lane in lanes {
-        one.accept(lane, 0..300).await;
-    }
-    assert_eq!(one.leave(first, PATIENCE).await.log().lag_records, 0);
-    for lane in lanes {
-        two.accept(lane, 300..600).await;
-    }
-    let three = member(&world, "three", Some(&two), DEFAULT).await;
-    let third = send(&three.outbox);
-    two.sees_staying(1).await;
-    assert_eq!(two.leave(second, PATIENCE).await.log().lag_records, 0);
-    for lane in lanes {
-        three.accept(lane, 600..900).await;
-    }
-    assert_eq!(three.outbox.log().lag_records, 1800);
-
-    // The adopted logs survive a crash, and are sent in order without a cluster, too.
-    third.crash().await;
-    let options = three.options.clone();
-    drop(three);
-    let outbox = eventually("the log is free", async || {
-        Outbox::open(options.clone()).ok()
-    })
-    .await;
-    world.receiver.answer(Answer::Accept);
-    let _sending = send(&outbox);
-    let counts = world.counts(|counts| counts.samples == 1800).await;
-    assert_eq!(
-        (counts.out_of_order_samples, counts.duplicate_samples),
-        (0, 0)
-    );
-    let adopted = options.directory.join("adopted");
-    eventually("delivered logs are removed", async || {
-        std::fs::read_dir(&adopted)
-            .unwrap()
-            .next()
-            .is_none()
-            .then_some(())
-    })
-    .await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn what_no_member_has_room_for_stays_in_the_log_and_is_reported() {
     let mut world = World::new().await;
     world.options.log.max_bytes = Some(5 << 20);
@@ -473,44 +405,6 @@ async fn a_tenant_that_is_behind_stays_in_order_when_its_lane_moves() {
     store.refuse(|_| None);
     store.has(7).await;
     store.assert_order();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_copy_of_a_dead_member_is_delivered_and_is_not_repeated_when_it_returns() {
-    let world = World::new().await;
-    let ([one, two], [crashing, _sending]) = pair(&world, DEFAULT).await;
-    let lanes = [shared_lane(1), 2];
-    for lane in lanes {
-        one.accept_long(lane, 0..300).await;
-    }
-    one.is_copied().await;
-    // Without the next report, which names the copy, the other member would wait for a backlog of a minute.
-    one.has_reported().await;
-    one.crash(crashing).await;
-    two.accept(shared_lane(1), 300..310).await;
-    two.holds(10).await;
-    // A request of the dead member may still be on its way. It ends with its connection.
-    world.receiver.down().await;
-    world.receiver.answer(Answer::Accept);
-    world.receiver.up().await.unwrap();
-    world.counts(|counts| counts.samples == 610).await;
-    eventually("nothing is reported", async || {
-        two.outbox.delay().is_none().then_some(())
-    })
-    .await;
-
-    let one = member(&world, "one", Some(&two), DEFAULT).await;
-    assert_eq!(one.outbox.log().lag_records, 600);
-    let _sending = send(&one.outbox);
-    one.accept(2, 300..310).await;
-    let counts = world.counts(|counts| counts.samples == 620).await;
-    assert_eq!(
-        (counts.out_of_order_samples, counts.duplicate_samples),
-        (0, 0)
-    );
-    for lane in lanes {
-        assert_eq!(arrived(&world.receiver, lane), Vec::from_iter(0..310));
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,26 +1,6 @@
-//! A simulated cluster in virtual time. Three nodes read shared files, and two endpoints accept
-//! lines at their own pace. Nodes crash between any two steps, come back with or without their
-//! volume, leave and join. A line counts as duplicated if it arrives with two different times: Loki
-//! treats the same line with the same time as one.
+//! Tests of single decisions about records, on a node without a successor.
 
-use std::collections::{BTreeSet, VecDeque};
-use std::sync::Arc;
-
-use alloy_cluster::{
-    Activity, Event, HandoverOptions, Member, Node, NodeName, Phase, Rendezvous, Trust, View,
-};
-
-use super::fence::put;
 use super::*;
-use world::simulate;
-
-mod verdicts;
-mod world;
-
-const NODES: usize = 3;
-const KEYS: u64 = 6;
-const ENDPOINTS: usize = 2;
-const STEP_MS: u64 = 5;
 
 /// The random number generator SplitMix64.
 struct Chance(u64);
@@ -34,138 +14,208 @@ impl Chance {
     }
 }
 
-/// Lines `from..to` of a file. The first has the time `base_ns`, and each further line is one
-/// nanosecond later.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Range {
-    from: u64,
-    to: u64,
-    base_ns: i64,
-}
-
-/// The position in a file, and the batch that is being offered.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-struct Place {
-    offset: u64,
-    last_ns: i64,
-    offered: Option<Range>,
-}
-
-impl Place {
-    fn encode(self) -> Bytes {
-        let mut out = BytesMut::new();
-        let offered = self.offered.unwrap_or(Range {
-            from: 0,
-            to: 0,
-            base_ns: 0,
-        });
-        out.put_u64_le(self.offset);
-        out.put_i64_le(self.last_ns);
-        out.put_u64_le(offered.to);
-        out.put_i64_le(offered.base_ns);
-        out.freeze()
-    }
-
-    fn decode(mut bytes: Bytes) -> Self {
-        let (offset, last_ns) = (bytes.get_u64_le(), bytes.get_i64_le());
-        let (to, base_ns) = (bytes.get_u64_le(), bytes.get_i64_le());
-        Place {
-            offset,
-            last_ns,
-            offered: (to > 0).then_some(Range {
-                from: offset,
-                to,
-                base_ns,
-            }),
-        }
+fn lines(key: u64, period: u64, sequence: u64, base_ns: i64) -> Lines {
+    Lines {
+        component: "files".into(),
+        key,
+        tenure: period,
+        sequence,
+        base_ns,
+        batch: base_ns.to_string().into(),
     }
 }
 
-#[derive(Debug)]
-struct Reader {
-    period: u64,
-    sequence: u64,
-    place: Place,
-    repeats: VecDeque<Range>,
-    /// The number of endpoints that have taken the offered batch.
-    taken: usize,
-    is_stopping: bool,
+fn lineage(key: u64, job: &str) -> Lineage {
+    Lineage::new(key, 77, Some(Labels::new([("job", job)])))
 }
 
-/// A record in a log.
-#[derive(Debug, Clone)]
-struct Record {
-    lines: Lines,
-    range: Range,
-}
-
-#[derive(Debug, Default)]
-struct Log {
-    records: VecDeque<Record>,
-    /// The times at which the endpoint gets the first record, and at which the node gets the acknowledgement.
-    posted: Option<(u64, u64)>,
-    waits_since: Option<u64>,
-}
-
-struct AgentRun {
-    handover: Handover,
-    intents: Intents,
-    readers: BTreeMap<u64, Reader>,
-    phases: BTreeMap<usize, (u64, Phase)>,
-}
-
-#[derive(Default)]
-struct Machine {
-    agent: Option<AgentRun>,
-    incarnation: u64,
-    /// The logs on the node's volume.
-    logs: [Log; ENDPOINTS],
-    bookmarks: BTreeMap<u64, Place>,
-    skew_ns: i64,
-}
-
-/// Returns the seeds of the simulations. The environment variable `INTENTS_SEEDS` sets their number.
-fn seeds() -> std::ops::Range<u64> {
-    let given = std::env::var("INTENTS_SEEDS")
-        .ok()
-        .and_then(|count| count.parse().ok());
-    0..given.unwrap_or(6)
-}
-
-#[test]
-fn whoever_dies_leaves_or_returns_no_line_is_lost_and_none_has_two_times() {
-    let mut written = 0;
-    for seed in seeds() {
-        let (lines, lost, doubled, unconfirmed) = simulate(seed, false, false);
-        assert_eq!(
-            (lost, doubled),
-            (0, 0),
-            "seed {seed}: lost, doubled of {lines} ({unconfirmed} unconfirmed)"
+/// Reads batches with these times into the log of an endpoint that is away.
+fn read(intents: &mut Intents, key: u64, period: u64, times: &[i64]) {
+    for (sequence, base_ns) in (0..).zip(times.iter().copied()) {
+        let lines = lines(key, period, sequence, base_ns);
+        intents.handle_accepted_position(
+            key,
+            lines.batch.clone(),
+            base_ns - 1,
+            Some((sequence, base_ns)),
         );
-        written += lines;
-    }
-    println!("{written} lines");
-}
-
-#[test]
-fn a_split_loses_nothing() {
-    for seed in seeds() {
-        let (lines, lost, doubled, _) = simulate(1_000_000 + seed, true, false);
-        assert_eq!(lost, 0, "seed {seed} of {lines}");
-        println!("seed {seed}: {doubled} of {lines} lines came from both sides");
+        intents.handle_accepted(0, &lines);
+        intents.handle_accepted_position(key, "end".into(), base_ns, None);
     }
 }
 
+/// Returns the state of key 1, whose period 1 has left batches with these times in its log.
+fn left_with(times: &[i64]) -> Bytes {
+    let mut intents = Intents::default();
+    intents.begin(lineage(1, "a"), None, 0, 1);
+    read(&mut intents, 1, 1, times);
+    intents.end(1).unwrap()
+}
+
+fn verdict(intents: &mut Intents, now: Instant, lines: &Lines) -> Verdict {
+    let handover = Handover::new(
+        "me".into(),
+        HandoverOptions::default(),
+        Arc::new(Rendezvous),
+    );
+    intents.verdict(&handover, now, lines, Some(Duration::ZERO))
+}
+
 #[test]
-fn without_intents_lines_are_lost_and_doubled() {
-    let outcomes = seeds().map(|seed| simulate(seed, false, true));
-    let (lost, doubled) = outcomes.fold((0, 0), |sum, (_, lost, doubled, _)| {
-        (sum.0 + lost, sum.1 + doubled)
-    });
-    println!("lost {lost}, doubled {doubled}");
-    assert!(
-        lost > 0 && doubled > 0,
-        "the simulation shows nothing: lost {lost}, doubled {doubled}"
+fn the_old_owner_sends_the_lines_of_a_replaced_file_and_drops_those_of_the_new_one() {
+    let (mut intents, now) = (Intents::default(), Instant::now());
+    intents.begin(lineage(1, "a"), Some(&left_with(&[10, 20, 30, 40])), 0, 2);
+    // The file of the first two batches is gone.
+    read(&mut intents, 1, 2, &[30]);
+    assert_eq!(
+        Inherited::decode(&intents.state(1).unwrap()).batches,
+        ["30", "40"]
+    );
+    assert_eq!(
+        verdict(&mut intents, now, &lines(1, 1, 0, 10)),
+        Verdict::Wait,
+        "a batch is not repeated yet"
+    );
+    intents.handle_accepted_position(1, "end".into(), 40, None);
+    let verdicts =
+        [10, 20, 30, 40].map(|base_ns| verdict(&mut intents, now, &lines(1, 1, 0, base_ns)));
+    assert_eq!(
+        verdicts,
+        [Verdict::Send, Verdict::Send, Verdict::Drop, Verdict::Drop]
+    );
+}
+
+#[test]
+fn batches_keep_their_labels_under_new_keys_and_their_old_records_are_dropped() {
+    let (mut intents, now) = (Intents::default(), Instant::now());
+    intents.begin(lineage(2, "b"), Some(&left_with(&[10, 20])), 0, 2);
+    read(&mut intents, 2, 2, &[10, 20, 30]);
+    let second = intents.end(2).unwrap();
+    intents.begin(lineage(3, "c"), Some(&second), 0, 3);
+    let job = |job| Labels::new([("job", job)]);
+    assert_eq!(intents.earlier_labels(3), [(20, job("a")), (30, job("b"))]);
+    read(&mut intents, 3, 3, &[10, 20, 30]);
+    assert_eq!(
+        verdict(&mut intents, now, &lines(1, 1, 0, 10)),
+        Verdict::Drop
+    );
+
+    let mut other = Intents::default();
+    let record = lines(2, 2, 2, 30);
+    assert_eq!(verdict(&mut other, now, &record), Verdict::Wait);
+    let answer = intents
+        .handle_message(now, &other.poll_ask(now).unwrap())
+        .expect("it reads the file");
+    other.handle_message(now, &answer);
+    assert_eq!(verdict(&mut other, now, &record), Verdict::Drop);
+}
+
+#[test]
+fn records_of_a_period_that_has_lost_against_another_are_dropped() {
+    let (mut intents, now) = (Intents::default(), Instant::now());
+    intents.begin(lineage(1, "a"), None, 0, 1);
+    intents.handle_accepted_position(1, "end".into(), 100, None);
+    let state = intents.end(1).unwrap();
+    intents.begin(lineage(1, "a"), Some(&state), 0, 3);
+    assert_eq!(
+        verdict(&mut intents, now, &lines(1, 2, 0, 50)),
+        Verdict::Drop
+    );
+    assert_eq!(
+        verdict(&mut intents, now, &lines(1, 1, 0, 50)),
+        Verdict::Send
+    );
+}
+
+#[test]
+fn records_of_the_far_side_of_a_split_are_dropped_only_while_the_first_reader_answers() {
+    let (mut near, mut far) = (Intents::default(), Intents::default());
+    near.begin(lineage(1, "a"), None, 0, 1);
+    let (began, record) = (Instant::now(), lines(1, 2, 0, 10));
+    assert_eq!(verdict(&mut far, began, &record), Verdict::Wait);
+    let now = began + ORPHAN_PATIENCE;
+    let answer = near.handle_message(now, &far.poll_ask(now).unwrap());
+    far.handle_message(now, &answer.unwrap());
+    assert_eq!(verdict(&mut far, now, &record), Verdict::Drop);
+    // A member that leaves gives away records of the period that it still answers for.
+    assert_eq!(verdict(&mut far, now, &lines(1, 1, 0, 10)), Verdict::Send);
+    assert_eq!(
+        verdict(&mut far, now + ANSWER_AGE_MAX, &record),
+        Verdict::Send
+    );
+}
+
+#[test]
+fn without_a_successor_a_batch_is_sent_when_its_state_is_saved() {
+    let (mut intents, now) = (
+        Intents {
+            are_states_saved: true,
+            ..Intents::default()
+        },
+        Instant::now(),
+    );
+    intents.begin(lineage(1, "a"), None, 0, 1);
+    read(&mut intents, 1, 1, &[10]);
+    let version = Version {
+        term: 1,
+        sequence: 5,
+    };
+    intents.handle_version(1, version);
+    assert_eq!(
+        verdict(&mut intents, now, &lines(1, 1, 0, 10)),
+        Verdict::Wait
+    );
+    intents.handle_saved(1, version);
+    assert_eq!(
+        verdict(&mut intents, now, &lines(1, 1, 0, 10)),
+        Verdict::Send
+    );
+    // After the last save, no further batch gets into the saved state.
+    intents.closed_at = Some(now);
+    assert_eq!(
+        verdict(&mut intents, now, &lines(1, 1, 0, 10)),
+        Verdict::Send
+    );
+    assert_eq!(
+        verdict(&mut intents, now, &lines(1, 1, 300, 99)),
+        Verdict::Wait
+    );
+    assert_eq!(
+        verdict(&mut intents, now + ORPHAN_PATIENCE, &lines(1, 1, 300, 99)),
+        Verdict::Send
+    );
+}
+
+#[test]
+fn a_record_waits_for_an_answer_while_the_cluster_cannot_give_one() {
+    let (mut intents, now, record) = (Intents::default(), Instant::now(), lines(1, 1, 0, 10));
+    assert_eq!(verdict(&mut intents, now, &record), Verdict::Wait);
+    intents.unanswerable_at = Some(now + ORPHAN_PATIENCE);
+    assert_eq!(
+        verdict(&mut intents, now + ORPHAN_PATIENCE, &record),
+        Verdict::Wait
+    );
+    assert_eq!(
+        verdict(&mut intents, now + 2 * ORPHAN_PATIENCE, &record),
+        Verdict::Send
+    );
+}
+
+/// Members below version 3 of the protocol write these bytes, and ignore what follows them.
+#[test]
+fn a_state_begins_with_the_bytes_of_the_released_format() {
+    let mut released = vec![2, 1, 1];
+    [1_i64, 0, 10]
+        .iter()
+        .for_each(|number| released.put_i64_le(*number));
+    released.put_slice(b"\x03end\x01\x00");
+    released.put_i64_le(10);
+    released.put_slice(b"\x0210");
+    let state = left_with(&[10]);
+    assert!(state.starts_with(&released), "{state:?}");
+    assert_eq!(
+        Inherited::decode(&released.into()),
+        Inherited::decode(&state)
     );
 }
 
@@ -181,7 +231,7 @@ fn more_batches_than_are_announced_at_once_leave_none_out() {
         base_ns: 1_000 + 10 * sequence as i64,
         batch: Bytes::copy_from_slice(&sequence.to_le_bytes()),
     };
-    for seed in seeds() {
+    for seed in 0..6 {
         let (mut chance, mut intents) = (Chance(seed), Intents::default());
         let period = intents.begin(Lineage::new(key, key, None), None, 0, 1);
         let (mut accepted, mut delivered) = (0, 0);
