@@ -27,13 +27,15 @@ pub(crate) fn note_passed_scrapes(evidence: &mut Evidence) {
     }
     let mut passed = evidence.scrapes.clone();
     passed.retain(|scrape| {
-        let next_slot_ms = (scrape.item.due() + SLOT_MS) as i64 + scrape.clock_offset_ms;
+        let own_ms = scrape.item.due() as i64 + scrape.clock_offset_ms;
         let mut others = stored.get(&scrape.item.key).into_iter().flatten();
         follows_failure(&evidence.runs[&Stream::Samples], scrape.step.at)
             && others.any(|(other, time_ms)| {
+                // With equal clocks, the second scrape of a slot has a time within that slot.
+                let slots = u64::from(other.item == scrape.item);
                 other.step.by != scrape.step.by
                     && other.item <= scrape.item
-                    && *time_ms >= next_slot_ms
+                    && *time_ms >= own_ms + (slots * SLOT_MS) as i64
             })
     });
     for stream in [Stream::Samples, Stream::Mirror] {

@@ -206,7 +206,7 @@ impl World {
     fn check_last_line(&mut self, host: Host) {
         let mark = format!(" m{host}: ");
         let last = self.trace.lines().rfind(|line| line.contains(&mark));
-        if let Some(line) = last.filter(|line| !line.contains(r#"msg="stopped""#)) {
+        if let Some(line) = last.filter(|line| !line.ends_with("msg=stopped")) {
             self.evidence.findings.push(format!("Left: {line}"));
         }
     }

@@ -98,11 +98,11 @@ fn refused_for_good(evidence: &Evidence, process: Process, losses: &Losses) -> u
         }
         samples.insert((&sample.series, sample.time_ms));
         if let Some(number) = sample.value().filter(|_| sample.series.name == "answer") {
-            let life = run
-                .history
-                .items
-                .get(&evidence.scrapes[number as usize].item);
-            if life.is_some_and(|life| life.stored.is_empty()) {
+            let item = evidence.scrapes[number as usize].item;
+            let life = run.history.items.get(&item);
+            // A scrape counts as a duplicate if another member has stored the same time.
+            let is_time_taken = run.passed_by_clocks.contains(&item);
+            if life.is_some_and(|life| life.stored.is_empty()) && !is_time_taken {
                 scrapes.insert((sample.series.target, sample.time_ms));
             }
         }
