@@ -103,8 +103,8 @@ pub(crate) struct EndpointLog {
     has_damage: AtomicBool,
     /// The time and the reason of the last refusal, until the log takes data again.
     refusal: watch::Sender<Option<(Instant, String)>>,
-    /// The position up to which the log was released when it last refused data.
-    released_at_refusal: Mutex<Option<Position>>,
+    /// The watermarks of the log when it last refused data.
+    at_refusal: Mutex<Option<Watermarks>>,
     /// Maximum number of bytes in one batch of the log, which has to fit into a segment.
     pub(crate) batch_bytes: usize,
     metrics: Arc<EndpointMetrics>,
@@ -228,7 +228,7 @@ impl EndpointLog {
             account: WalAccount::new(name),
             has_damage: AtomicBool::new(false),
             refusal: watch::Sender::new(None),
-            released_at_refusal: Mutex::default(),
+            at_refusal: Mutex::default(),
             batch_bytes: limits.batch_bytes(),
             metrics: Arc::default(),
             request_seconds: Arc::default(),

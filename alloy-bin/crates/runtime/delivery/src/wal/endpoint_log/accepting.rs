@@ -161,13 +161,16 @@ impl EndpointLog {
         self.ended.is_cancelled()
     }
 
-    /// Returns true if the disk can be written, and the log has freed space since it last refused data.
+    /// Returns true if the disk can be written, and the log has freed space or delivered its backlog since it last refused data.
     pub(crate) fn has_room(&self) -> bool {
         let refused = *self
-            .released_at_refusal
+            .at_refusal
             .lock()
             .expect("no code panics while holding it");
-        let is_full = refused == Some(self.wal.watermarks().released) && !self.is_empty();
+        // A log with little traffic may free no segment for days, and is never empty.
+        let is_full = refused.is_some_and(|then| {
+            then.released == self.wal.watermarks().released && self.next_to_send(0) < then.written
+        });
         !is_full && self.flusher.trouble().is_none()
     }
 
@@ -175,9 +178,9 @@ impl EndpointLog {
     pub(crate) fn refused(&self, items: u64, error: &Error) {
         add(&self.metrics.refused_items, items);
         *self
-            .released_at_refusal
+            .at_refusal
             .lock()
-            .expect("no code panics while holding it") = Some(self.wal.watermarks().released);
+            .expect("no code panics while holding it") = Some(self.wal.watermarks());
         self.refusal.send_if_modified(|refusal| {
             refusal
                 .replace((Instant::now(), error.to_string()))
