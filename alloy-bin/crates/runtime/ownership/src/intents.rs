@@ -31,6 +31,8 @@ const CONFIRM_PATIENCE: Duration = Duration::from_secs(2);
 /// The longest time that a record of an earlier period waits for news of a later one. Detecting a death and claiming
 /// its keys takes less.
 const ORPHAN_PATIENCE: Duration = Duration::from_secs(30);
+/// The time in which a node that reads a file learns of a better state from the other side of a split.
+const CONFLICT_PATIENCE: Duration = Duration::from_secs(5);
 /// The age up to which an answer shows that its sender still reads the file.
 const ANSWER_AGE_MAX: Duration = Duration::from_secs(1);
 /// The time after which other nodes are no longer asked about a key, unless another record waits for the answer.
@@ -92,6 +94,8 @@ pub(super) struct Intents {
 struct Answer {
     periods: Vec<OwnershipPeriod>,
     at: Instant,
+    /// The time from which answers have come without a gap.
+    since: Instant,
 }
 
 impl Inherited {
@@ -359,12 +363,15 @@ impl Intents {
         }
         let since = self.want(now, lines.key);
         let since = self.unanswerable_at.map_or(since, |at| at.max(since));
-        if now.saturating_duration_since(since) < ORPHAN_PATIENCE {
-            return Verdict::Wait;
-        }
-        if self.is_read_throughout(now, lines) {
+        if let Some(known_since) = self.read_throughout_since(now, lines, since) {
+            if now < known_since + CONFLICT_PATIENCE {
+                return Verdict::Wait;
+            }
             self.stats.dropped += 1;
             return Verdict::Drop;
+        }
+        if now < since + ORPHAN_PATIENCE {
+            return Verdict::Wait;
         }
         self.stats.orphaned += 1;
         Verdict::Send
@@ -414,7 +421,7 @@ impl Intents {
                 while let Ok(key) = message.try_get_u64_le() {
                     let periods = take_periods(&mut message)?;
                     if self.wanted.contains_key(&key) {
-                        self.keep_answer(key, Answer { periods, at: now });
+                        self.keep_answer(now, key, periods);
                     }
                 }
                 None
@@ -423,11 +430,18 @@ impl Intents {
         }
     }
 
-    fn keep_answer(&mut self, key: u64, answer: Answer) {
+    fn keep_answer(&mut self, now: Instant, key: u64, periods: Vec<OwnershipPeriod>) {
+        let since = self.recent_answer(now, key).map_or(now, |last| last.since);
         if self.reported.len() >= REPORTED_MAX {
             self.reported.clear();
         }
-        self.reported.insert(key, answer);
+        let at = now;
+        self.reported.insert(key, Answer { periods, at, since });
+    }
+
+    fn recent_answer(&self, now: Instant, key: u64) -> Option<&Answer> {
+        let answer = self.reported.get(&key);
+        answer.filter(|answer| now < answer.at + ANSWER_AGE_MAX)
     }
 
     fn current(&mut self, lines: &Lines) -> Option<&mut Acting> {
@@ -461,15 +475,22 @@ impl Intents {
         Some(next.from_ns)
     }
 
-    /// Returns true if a node still reads the file in a period that began before the record's. The record is then from
-    /// the other side of a split, and that node has read its lines, too.
-    fn is_read_throughout(&self, now: Instant, lines: &Lines) -> bool {
-        let answer = self.reported.get(&lines.key);
-        let recent = answer.filter(|answer| now < answer.at + ANSWER_AGE_MAX);
-        let reported = recent.map(|answer| &answer.periods[..]);
-        let periods = self.settled_periods(lines.key).or(reported);
-        let current = periods.and_then(|periods| periods.last());
-        current.is_some_and(|period| period.id < lines.tenure)
+    /// Returns the time since which a node is known to read the file in a period that began before the record's. The
+    /// record is then from the other side of a split, and that node has read its lines, too.
+    fn read_throughout_since(
+        &self,
+        now: Instant,
+        lines: &Lines,
+        asked: Instant,
+    ) -> Option<Instant> {
+        let (periods, since) = match self.settled_periods(lines.key) {
+            Some(own) => (own, asked),
+            None => {
+                let answer = self.recent_answer(now, lines.key)?;
+                (&answer.periods[..], answer.since.max(asked))
+            }
+        };
+        (periods.last()?.id < lines.tenure).then_some(since)
     }
 
     /// Asks other nodes about the key. Returns the time of the first question.

@@ -133,10 +133,20 @@ fn records_of_the_far_side_of_a_split_are_dropped_only_while_the_first_reader_an
     near.begin(lineage(1, "a"), None, 0, 1);
     let (began, record) = (Instant::now(), lines(1, 2, 0, 10));
     assert_eq!(verdict(&mut far, began, &record), Verdict::Wait);
-    let now = began + ORPHAN_PATIENCE;
-    let answer = near.handle_message(now, &far.poll_ask(now).unwrap());
-    far.handle_message(now, &answer.unwrap());
-    assert_eq!(verdict(&mut far, now, &record), Verdict::Drop);
+    // The first reader answers from the moment at which the sides meet.
+    let met = began + ORPHAN_PATIENCE - CONFLICT_PATIENCE;
+    let now = met + CONFLICT_PATIENCE;
+    for step in 0..=10 {
+        let at = met + CONFLICT_PATIENCE * step / 10;
+        let answer = near.handle_message(at, &far.poll_ask(at).unwrap());
+        far.handle_message(at, &answer.unwrap());
+        let expected = if at < now {
+            Verdict::Wait
+        } else {
+            Verdict::Drop
+        };
+        assert_eq!(verdict(&mut far, at, &record), expected);
+    }
     // A member that leaves gives away records of the period that it still answers for.
     assert_eq!(verdict(&mut far, now, &lines(1, 1, 0, 10)), Verdict::Send);
     assert_eq!(
