@@ -138,7 +138,7 @@ impl Scraper {
         let current = Arc::new(Mutex::new(Current::default()));
         renames::register(&current, &context.removal);
         let shard = context.ownership.shard(&context.id, sharing);
-        shard.prefer_later_states(slot_of);
+        shard.prefer_later_states(slot_ahead_of_clock);
         let known = Arc::downgrade(&current);
         let shown_labels = Arc::new(ShownLabels::default());
         let shown = Arc::downgrade(&shown_labels);
@@ -556,15 +556,19 @@ impl Scraper {
     /// Sends the staleness markers of a target that was removed permanently, unless they were sent before.
     async fn end_series(&self, key: u64, ended: &mut Ended) {
         if ended.may_end_series() && !std::mem::replace(&mut ended.has_markers, true) {
-            let markers = match &self.removals {
-                Some(removals) if !self.removal.is_announced() => {
-                    removals.hold(key, ended.lane(), ended.farewell())
-                }
-                _ => Some(ended.farewell()),
-            };
-            if let Some(markers) = markers {
-                self.farewells.offer(self, ended.lane(), markers).await;
-            }
+            self.end_unless_listed(key, ended.lane(), ended.farewell())
+                .await;
+        }
+    }
+
+    /// Sends the markers of a target that this member's discovery has dropped, once that of another member agrees.
+    async fn end_unless_listed(&self, key: u64, lane: u64, markers: SampleBatch) {
+        let markers = match &self.removals {
+            Some(removals) if !self.removal.is_announced() => removals.hold(key, lane, markers),
+            _ => Some(markers),
+        };
+        if let Some(markers) = markers {
+            self.farewells.offer(self, lane, markers).await;
         }
     }
 }
@@ -617,6 +621,14 @@ fn ended(result: Result<Ended, tokio::task::JoinError>) -> Option<Ended> {
 /// that slot if the target has stopped.
 fn encode(slot_ms: i64, series: &[u8]) -> Bytes {
     [&slot_ms.to_le_bytes(), series].concat().into()
+}
+
+/// Returns the slot in a state if it is from a clock that is ahead. All other slots count as equal, because a member that was
+/// cut off notes slots as taken that it only assumes to be.
+fn slot_ahead_of_clock(state: &[u8]) -> Option<i64> {
+    const SKEW_MS_MAX: i64 = 1000;
+    let is_ahead = |slot_ms: &i64| *slot_ms > crate::now_ms() + SKEW_MS_MAX;
+    Some(slot_of(state).filter(is_ahead).unwrap_or(i64::MIN))
 }
 
 fn slot_of(state: &[u8]) -> Option<i64> {

@@ -170,7 +170,7 @@ impl Copies {
             let at_ms =
                 done_ms.map_or_else(now_ms, |done_ms| slots.end(slots.after(done_ms), now_ms()));
             let markers = farewell_of_copy(&spec, &way.settings, &series, at_ms);
-            scraper.farewells.offer(scraper, lane, markers).await;
+            scraper.end_unless_listed(spec.key, lane, markers).await;
         }
     }
 }

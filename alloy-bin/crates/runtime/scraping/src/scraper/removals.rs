@@ -18,7 +18,7 @@ use super::updates::{Current, lock};
 use alloy_component::Context;
 use alloy_formats::telemetry::SampleBatch;
 use alloy_ownership::internal::timeouts::CONFIRM_TIMEOUT;
-use alloy_ownership::{Keeper, Recipient, Relay};
+use alloy_ownership::{Keeper, Ownership, Recipient, Relay};
 use alloy_system::internal::StateShare;
 
 /// The interval of the questions while markers wait.
@@ -39,6 +39,7 @@ enum Listing {
 pub(super) struct Removals {
     relay: Relay,
     keeper: Keeper,
+    ownership: Ownership,
     current: Weak<Mutex<Current>>,
     waiting: Mutex<HashMap<u64, Removal>>,
     added: Notify,
@@ -63,6 +64,7 @@ impl Removals {
                 .ownership
                 .relay(&format!("{} removals", context.id), removals.clone()),
             keeper,
+            ownership: context.ownership.clone(),
             current,
             waiting: Mutex::default(),
             added: Notify::new(),
@@ -192,6 +194,9 @@ impl Recipient for Removals {
     }
 
     async fn receive_and_reply(&self, question: Bytes) -> Result<Bytes, String> {
+        if self.ownership.is_joining() {
+            return Err("its discovery has not answered yet".to_owned());
+        }
         let current = self.current.upgrade().ok_or("the component has ended")?;
         let mut answer = Vec::new();
         for key in question
