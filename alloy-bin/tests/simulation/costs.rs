@@ -3,13 +3,12 @@
 use crate::clients::{SECOND_SPAN, SERIES_DELTAS, error_span, push_time};
 use crate::configuration::DECISION_WAIT_MS;
 use crate::evidence::Stream;
-use crate::files::{SHARED_FILES, has_lines_of_dead_shard};
+use crate::files::SHARED_FILES;
 use crate::promise::budgets::{self, Budget, Harm, Rules};
 use crate::promise::history::{Item, Ms, ROW_MS, SLOT_MS, TARGETS};
 use crate::promise::run::{Hit, Run};
 use crate::promise::schedule::Kind;
 use crate::promise::times::{DETECTION_MS, LAST_MS, PAUSE_MS, TAKEOVER_MS};
-use crate::store::is_of_dead_shard;
 use crate::targets::GROUP_MS;
 
 /// The number of members that save the position of a shared file.
@@ -27,6 +26,15 @@ pub(crate) fn rules(stream: Stream) -> Rules {
 }
 
 impl Hit {
+    fn fails_some_requests(&self) -> bool {
+        matches!(self.fault.kind, Kind::DeadShard | Kind::FlakyEndpoint)
+    }
+
+    /// Returns true if members work without each other. One blocked direction is enough if no third member is left.
+    fn splits(&self, run: &Run) -> bool {
+        self.fault.kind.is_partition() || self.fault.kind == Kind::OneWayLink && self.overlaps(run)
+    }
+
     /// Returns true if the members lose their keys without a handover.
     pub(crate) fn is_failure(&self) -> bool {
         use Kind::{
@@ -61,11 +69,7 @@ fn of_samples(run: &Run) -> Vec<Budget> {
         });
         budgets.push(budget(Harm::Doubled, twice));
     }
-    for hit in run
-        .hits
-        .iter()
-        .filter(|hit| hit.fault.kind == Kind::DeadShard)
-    {
+    for hit in run.hits.iter().filter(|hit| hit.fails_some_requests()) {
         budgets.push(budget(Harm::Lost, set_aside_by_former_owners(hit, run)));
     }
     for hit in run
@@ -92,8 +96,7 @@ fn of_samples(run: &Run) -> Vec<Budget> {
     budgets
 }
 
-/// Returns the scrapes for a dead shard whose target has moved since. They may be set aside, and then the next owner does not
-/// wait for them.
+/// Returns the scrapes that are set aside and whose target has moved since. The next owner does not wait for them.
 fn set_aside_by_former_owners(hit: &Hit, run: &Run) -> Vec<Item> {
     let all = &run.history.items;
     items(run, |item| {
@@ -102,7 +105,7 @@ fn set_aside_by_former_owners(hit: &Hit, run: &Run) -> Vec<Item> {
             .range(item..)
             .take_while(|(other, _)| other.key == item.key);
         let mut steps = later.flat_map(|(_, life)| &life.accepted);
-        is_of_dead_shard(item.key)
+        run.set_aside.contains(&item.key)
             && (hit.pending.contains(&item) || (hit.fault.at..=hit.fault.end()).contains(&first.at))
             && steps.any(|step| step.by != first.by && step.at <= hit.fault.end() + TAKEOVER_MS)
     })
@@ -131,7 +134,7 @@ fn passed_during_moves(run: &Run, since: Ms) -> Vec<Item> {
 /// that has no position begins at the beginning.
 fn of_shared_lines(run: &Run) -> Vec<Budget> {
     let mut budgets = Vec::new();
-    for hit in run.hits.iter().filter(|hit| hit.fault.kind.is_partition()) {
+    for hit in run.hits.iter().filter(|hit| hit.splits(run)) {
         let kind = hit.fault.kind;
         if kind == Kind::CutOff && !hit.overlaps(run) {
             continue;
@@ -142,22 +145,21 @@ fn of_shared_lines(run: &Run) -> Vec<Budget> {
             budgets.push(budget(Harm::Reread, items(run, |item| item.due() <= until)));
         }
     }
-    budgets.retain(|budget| budget.harm == Harm::Reread);
+    budgets.retain(|budget| matches!(budget.harm, Harm::Reread | Harm::Reordered));
     for hit in &run.hits {
-        if hit.fault.kind == Kind::DeadShard {
+        if hit.fails_some_requests() {
             budgets.push(budget(Harm::Reordered, passed_while_set_aside(hit, run)));
         }
     }
     budgets
 }
 
-/// Returns the lines for a dead shard that another member's lines have passed. The next owner of a file does not wait for
-/// lines that are set aside.
+/// Returns the lines that are set aside and that another member's lines have passed. The next owner does not wait for them.
 fn passed_while_set_aside(hit: &Hit, run: &Run) -> Vec<Item> {
     items(run, |item| {
         let stored = run.history.items[&item].stored.first();
         let steps = stored.zip(run.history.overtaking(item));
-        has_lines_of_dead_shard(item.key)
+        run.set_aside.contains(&item.key)
             && (hit.pending.contains(&item)
                 || (hit.fault.at..=hit.fault.end()).contains(&item.due()))
             && steps.is_some_and(|(own, later)| own.by != later.by)
@@ -205,11 +207,7 @@ fn of_spans(run: &Run) -> Vec<Budget> {
     budgets.push(budget(Harm::Lost, undecided));
     for hit in run.hits.iter().filter(|hit| hit.is_failure()) {
         let (at, end) = (hit.fault.at, hit.fault.end());
-        let until = if hit.fault.kind.is_partition() {
-            end
-        } else {
-            at
-        } + DETECTION_MS;
+        let until = if hit.splits(run) { end } else { at } + DETECTION_MS;
         let mut open = pushed(run, at - DECISION_WAIT_MS - LAST_MS, until);
         if hit.overlaps(run) {
             budgets.push(budget(Harm::Doubled, at_least_once(hit, run)));
@@ -232,7 +230,7 @@ fn of_deltas(run: &Run) -> Vec<Budget> {
     for hit in run.hits.iter().filter(|hit| hit.is_failure()) {
         let (at, end) = (hit.fault.at, hit.fault.end());
         let mut harmed = pushed(run, at - LAST_MS, at + DETECTION_MS);
-        if hit.fault.kind.is_partition() {
+        if hit.splits(run) {
             // Both sides write their own sums of a series.
             let series_ms = SERIES_DELTAS * ROW_MS;
             harmed = pushed(run, at.saturating_sub(series_ms), end + DETECTION_MS);

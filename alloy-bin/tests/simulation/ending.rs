@@ -1,5 +1,8 @@
 //! The checks that ask the members at the end of a run.
 
+use std::collections::BTreeSet;
+
+use alloy_cluster::Key;
 use serde_json::Value;
 
 use crate::promise::checker::Verdict;
@@ -37,6 +40,12 @@ impl World {
                 ));
             }
         }
+        let lines = self.trace.lines();
+        let set_aside = lines.filter(|line| line.contains("data is set aside"));
+        let keys: BTreeSet<Key> = set_aside.filter_map(key_in_labels).collect();
+        for run in self.evidence.runs.values_mut() {
+            run.set_aside.clone_from(&keys);
+        }
         crate::clocks::note_passed_scrapes(&mut self.evidence);
         // A task that panics is started again, so only the log tells of it.
         if let Some(line) = self.trace.lines().find(|line| line.contains("panicked")) {
@@ -68,4 +77,12 @@ impl World {
             _ => false,
         }
     }
+}
+
+/// Finds the number of a target or a shared file in a log line with labels.
+fn key_in_labels(line: &str) -> Option<Key> {
+    let (_, rest) = line
+        .split_once("target=\\\"")
+        .or(line.split_once("shared/"))?;
+    rest.split(['\\', '.']).next()?.parse().ok()
 }

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use alloy_cluster::Key;
+
 use crate::clients::{DELTAS, SERIES_DELTAS, delta_value, push_time};
 use crate::configuration::Workload;
 use crate::promise::history::{Item, Process, Step};
@@ -26,6 +28,8 @@ pub(crate) struct Evidence {
     pub(crate) runs: BTreeMap<Stream, Run>,
     /// The pages that were served, by their numbers.
     pub(crate) scrapes: Vec<Scrape>,
+    /// The pages that each endpoint has stored, with the times of their samples.
+    pub(crate) stored_scrapes: Vec<(Stream, Scrape, i64)>,
     /// The samples that the first endpoint has stored.
     pub(crate) stored: Vec<(Step, Sample)>,
     /// The samples of the requests that the first endpoint has refused.
@@ -119,7 +123,11 @@ impl Evidence {
 
     pub(crate) fn note_stored(&mut self, stream: Stream, step: Step, sample: Sample) {
         match (sample.series.name.as_str(), sample.value()) {
-            ("answer", Some(number)) => self.note_stored_scrape(stream, step, number),
+            ("answer", Some(number)) => {
+                let scrape = self.scrapes[number as usize];
+                self.stored_scrapes.push((stream, scrape, sample.time_ms));
+                self.note_stored_scrape(stream, step, number);
+            }
             ("orders_total", Some(sum)) => self.note_sum(step, &sample, sum),
             _ => {}
         }
@@ -138,6 +146,21 @@ impl Evidence {
             self.refused
                 .extend(samples.into_iter().map(|sample| (step, sample)));
         }
+    }
+
+    /// Returns the targets whose last page from these processes the endpoint lacks. It may be in their backlog, because a
+    /// member does not always know that another one has delivered the same slots.
+    pub(crate) fn unsent_targets(&self, stream: Stream, by: &BTreeSet<Process>) -> BTreeSet<Key> {
+        let mut last = BTreeMap::new();
+        for scrape in self.scrapes.iter().filter(|one| by.contains(&one.step.by)) {
+            last.insert(scrape.item.key, *scrape);
+        }
+        for (of, scrape, _) in &self.stored_scrapes {
+            if *of == stream && last.get(&scrape.item.key) == Some(scrape) {
+                last.remove(&scrape.item.key);
+            }
+        }
+        last.into_keys().collect()
     }
 
     /// A line with a second timestamp has been read twice.

@@ -130,7 +130,7 @@ impl World {
         }
         let is_of_dead_shard = lines
             .iter()
-            .any(|(item, ..)| has_lines_of_dead_shard(item.key));
+            .any(|(item, ..)| item.key == SHARED_FILES.start);
         if is_of_dead_shard && !stream.is_mirror() && self.is_current(Kind::DeadShard) {
             return Answer::text(500, "internal error");
         }
@@ -213,8 +213,4 @@ fn shift_rotated(path: &Path, rotations: u64) -> PathBuf {
         }
     }
     path.with_added_extension("1")
-}
-
-pub(crate) fn has_lines_of_dead_shard(file: Key) -> bool {
-    file == SHARED_FILES.start
 }

@@ -1,7 +1,7 @@
 //! The facts from which the budgets follow, as far as the agents' HTTP API and the servers show them.
 //! The observer's requests take no time, and no fault hinders them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddrV4;
 
 use alloy_cluster::Key;
@@ -72,13 +72,17 @@ impl World {
         let processes: BTreeSet<_> = members.map(|member| member.process).collect();
         let mut others = self.running();
         others.retain(|host| !hosts.contains(host));
+        let mut unsent = BTreeMap::new();
+        for stream in [Stream::Samples, Stream::Mirror] {
+            unsent.insert(stream, self.evidence.unsent_targets(stream, &processes));
+        }
         for (stream, run) in &mut self.evidence.runs {
             if stream.is_mirror() && fault.kind.is_of_endpoint() {
                 continue;
             }
             let pending: BTreeSet<_> = run.history.pending().collect();
             // The API does not tell who holds a copy, or who has adopted which records. So all of that counts as possible.
-            let mut backlog_keys = BTreeSet::new();
+            let mut backlog_keys = unsent.remove(stream).unwrap_or_default();
             for item in pending.iter().filter(|_| !hosts.is_empty()) {
                 let first = run.history.items[item].accepted[0];
                 let has_moved = run.hits.iter().any(|hit| {

@@ -122,7 +122,7 @@ impl World {
     }
 }
 
-pub(crate) fn is_of_dead_shard(target: Key) -> bool {
+fn is_of_dead_shard(target: Key) -> bool {
     target % 6 == 1
 }
 

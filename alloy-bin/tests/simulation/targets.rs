@@ -77,13 +77,15 @@ impl World {
     /// target to the others if they are back a moment later.
     fn may_discard(&self, host: Host, step: Step, item: Item) -> bool {
         let run = &self.evidence.runs[&Stream::Samples];
-        let mut before = run.history.items.range(..item).next_back().into_iter();
-        let is_new = !before.any(|(last, life)| {
-            last.number + 1 == item.number && life.accepted.iter().any(|one| one.by == step.by)
-        });
+        let earlier = self.evidence.scrapes.iter().rev();
+        let mut recent = earlier.take_while(|scrape| step.at < scrape.step.at + 2 * SLOT_MS);
+        let is_new = !recent.any(|scrape| scrape.item.key == item.key && scrape.step.by == step.by);
         run.hits.iter().any(|hit| {
             let is_full = hit.fault.kind == Kind::FullDisk && hit.hosts.contains(&host);
-            let may_be_cut_off = hit.fault.kind.is_partition() && is_new;
+            let is_back = hit.fault.kind == Kind::CutOff
+                && hit.hosts.contains(&host)
+                && self.now >= hit.fault.end();
+            let may_be_cut_off = hit.fault.kind.is_partition() && is_new || is_back;
             (is_full || may_be_cut_off) && self.now <= hit.fault.end() + RETRY_MS
         })
     }
