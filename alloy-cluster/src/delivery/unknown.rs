@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use crate::members::contact::VIEW_RECOVERY;
-use crate::timeouts::{ABSENCE_TIMEOUT, MEMBER_TIMEOUT};
+use crate::timeouts::{ABSENCE_TIMEOUT, MEMBER_TIMEOUT, ROUND_INTERVAL};
 use crate::{Key, KeyStatus};
 
 #[derive(Default)]
@@ -44,6 +44,10 @@ impl UnknownKeys {
             }
         } else if members > self.members.max(1) {
             self.growing_until = Some(now + VIEW_RECOVERY);
+            // The member is asked for keys that have started without it when both compare their keys.
+            for new_at in self.new_at.values_mut() {
+                *new_at = (now + ROUND_INTERVAL + VIEW_RECOVERY).max(*new_at);
+            }
         }
         self.members = members;
     }
