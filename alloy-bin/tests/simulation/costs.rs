@@ -92,6 +92,18 @@ fn of_samples(run: &Run) -> Vec<Budget> {
         });
         budgets.push(budget(Harm::Doubled, moved));
         budgets.push(budget(Harm::Missed, passed_during_moves(run, hit.fault.at)));
+        // All targets can move there and back when the sides of a split meet.
+        let splits = run.hits.iter().filter(|other| other.splits(run));
+        for met in splits
+            .map(|split| split.fault.end())
+            .filter(|met| *met >= hit.fault.at)
+        {
+            for key in 0..TARGETS {
+                let slots = [met, met + SLOT_MS].map(|at| Item::latest(key, at));
+                budgets
+                    .push(budget(Harm::Missed, slots.into_iter().flatten().collect()).at_most(1));
+            }
+        }
     }
     budgets
 }

@@ -7,7 +7,7 @@ use std::ops::{Range, RangeInclusive};
 use alloy_cluster::Key;
 
 use super::freshness::interruption;
-use super::history::{Item, KEYS, Ms, Process, REPLAYED, ROW_MS, SLOT_MS, TARGETS};
+use super::history::{Item, KEYS, Ms, Process, REPLAYED, ROW_MS, SLOT_MS, Step, TARGETS};
 use super::run::{Hit, LOOK_MS, Run, SLOW_ANSWER_MS};
 use super::schedule::{ANSWER_MS, Kind};
 use super::times::{ABSENCE_MS, DETECTION_MS, ISOLATION_MS, LAST_MS, PAUSE_MS, TAKEOVER_MS};
@@ -317,10 +317,9 @@ fn sent_from_backlogs(hit: &Hit, run: &Run) -> Vec<Item> {
     let times = hit.fault.at..=until;
     let mut items = Vec::new();
     for (item, life) in &run.history.items {
-        let is_at_once = |stored: Ms| {
-            life.accepted
-                .iter()
-                .any(|step| (step.at..=step.at + ANSWER_MS).contains(&stored))
+        let is_at_once = |stored: &Step| {
+            let mut own = life.accepted.iter().filter(|step| step.by == stored.by);
+            own.any(|step| (step.at..=step.at + ANSWER_MS).contains(&stored.at))
         };
         let is_copied = life.accepted.first().is_some_and(|first| {
             first.at <= hit.fault.end() + DETECTION_MS
@@ -330,7 +329,7 @@ fn sent_from_backlogs(hit: &Hit, run: &Run) -> Vec<Item> {
             && life
                 .stored
                 .iter()
-                .any(|step| times.contains(&step.at) && !is_at_once(step.at))
+                .any(|step| times.contains(&step.at) && !is_at_once(step))
         {
             items.extend(life.accepted.iter().map(|_| *item));
         }

@@ -171,6 +171,7 @@ impl Checker<'_> {
     fn check_ages(&mut self, rules: &Rules) {
         let history = &self.run.history;
         let exceptions = Exceptions::of(self.run);
+        let mut stranded = BTreeSet::new();
         let advances = history
             .advances
             .iter()
@@ -198,7 +199,12 @@ impl Checker<'_> {
             let is_last = history
                 .marker(key)
                 .is_some_and(|marker| marker == *item || marker.due() + TAKEOVER_MS <= limit);
-            if step.at > limit && !(is_last && self.take(Harm::Lost, *item)) {
+            if step.at <= limit {
+                continue;
+            }
+            if is_last && (stranded.contains(&key) || self.take(Harm::Lost, *item)) {
+                stranded.insert(key);
+            } else {
                 self.verdict.violations.push(format!(
                     "Late: key {key} has nothing after {} until {step:?}, instead of {limit}",
                     before.due()
