@@ -18,7 +18,7 @@ use super::updates::{Current, lock};
 use alloy_component::Context;
 use alloy_formats::telemetry::SampleBatch;
 use alloy_ownership::internal::timeouts::CONFIRM_TIMEOUT;
-use alloy_ownership::{Keeper, Ownership, Recipient, Relay};
+use alloy_ownership::{Keeper, Ownership, Recipient, Relay, Undelivered};
 use alloy_system::internal::StateShare;
 
 /// The interval of the questions while markers wait.
@@ -158,19 +158,22 @@ impl Removals {
 
     async fn ask(&self, keys: &[u64]) -> Vec<Listing> {
         let question: Bytes = keys.iter().flat_map(|key| key.to_le_bytes()).collect();
+        let count = keys.len();
         let mut asking = tokio::task::JoinSet::new();
         for (member, _) in self.relay.route().others() {
             let (relay, member, question) =
                 (self.relay.clone(), member.to_owned(), question.clone());
             asking.spawn(alloy_system::inherit(async move {
-                tokio::time::timeout(CONFIRM_TIMEOUT, relay.ask(&member, &question))
-                    .await
-                    .ok()?
-                    .ok()
+                match tokio::time::timeout(CONFIRM_TIMEOUT, relay.ask(&member, &question)).await {
+                    Ok(Ok(answer)) => answer,
+                    Ok(Err(Undelivered::Unknown)) => Bytes::new(),
+                    // A member that is slow, or still starts, may list all of them.
+                    _ => vec![Listing::Listed as u8; count].into(),
+                }
             }));
         }
         let mut listings = vec![Listing::NoAnswer; keys.len()];
-        for answer in asking.join_all().await.into_iter().flatten() {
+        for answer in asking.join_all().await {
             for (listing, byte) in listings.iter_mut().zip(answer) {
                 let all = [Listing::Listed, Listing::Dropped, Listing::Scraped];
                 *listing = all
