@@ -3,6 +3,8 @@
 //! A new owner keeps its timestamps after those of the last one. It cannot do that for samples that it has not heard of,
 //! because their member has died or is split off. If that member's clock was ahead, the receiver refuses the new ones.
 
+use std::collections::BTreeMap;
+
 use crate::evidence::{Evidence, Scrape, Stream};
 use crate::promise::history::{Ms, SLOT_MS};
 use crate::promise::run::{Run, Wait};
@@ -19,7 +21,9 @@ pub(crate) fn note_passed_scrapes(evidence: &mut Evidence) {
         }
         let mut passed = evidence.scrapes.clone();
         passed.retain(|scrape| is_passed(evidence, stream, scrape));
+        let covered = covered_slots(evidence, stream);
         let run = evidence.run(stream);
+        run.waits.extend(covered);
         for Scrape { item, step, .. } in passed {
             run.passed_by_clocks.push(item);
             run.waits.push(Wait {
@@ -28,6 +32,27 @@ pub(crate) fn note_passed_scrapes(evidence: &mut Evidence) {
             });
         }
     }
+}
+
+/// Returns the slots that were not scraped because a sample from a clock that is ahead has their time. The series has no gap.
+fn covered_slots(evidence: &Evidence, stream: Stream) -> Vec<Wait> {
+    let mut last = BTreeMap::new();
+    let mut covered = Vec::new();
+    for (_, scrape, time_ms) in evidence
+        .stored_scrapes
+        .iter()
+        .filter(|(of, ..)| *of == stream)
+    {
+        let key = scrape.item.key;
+        if let Some((number, before_ms)) = last.insert(key, (scrape.item.number, *time_ms))
+            && number + 2 == scrape.item.number
+            && time_ms - before_ms <= SLOT_MS as i64
+        {
+            let at = scrape.item.due() - SLOT_MS;
+            covered.push(Wait { key, at });
+        }
+    }
+    covered
 }
 
 fn is_passed(evidence: &Evidence, stream: Stream, scrape: &Scrape) -> bool {
