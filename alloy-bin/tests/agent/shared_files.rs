@@ -183,21 +183,6 @@ impl Cluster {
         }
     }
 
-    /// Writes a line to each file, and waits until the members have taken as many into their logs.
-    async fn write_into_logs(&mut self) {
-        let accepted = |cluster: &Self| -> usize {
-            (0..NAMES.len())
-                .map(|member| cluster.metric(member, "alloy_loki_write_accepted_entries_total"))
-                .sum()
-        };
-        let before = accepted(self);
-        self.write();
-        self.until("the lines are in the logs", |cluster| {
-            accepted(cluster) >= before + FILES
-        })
-        .await;
-    }
-
     /// Returns the streams and times with which each line is stored.
     fn stored(&self) -> BTreeMap<String, BTreeSet<(String, i64)>> {
         let mut stored: BTreeMap<String, BTreeSet<_>> = BTreeMap::new();

@@ -226,3 +226,23 @@ async fn a_log_that_refuses_says_so_once_and_not_for_each_batch() {
         "{said}"
     );
 }
+
+#[tokio::test]
+async fn a_log_has_room_again_once_its_backlog_is_delivered_although_it_frees_no_segment() {
+    let world = World::new().await;
+    let outbox = world.open().await;
+    let log = &outbox.endpoint_log;
+    accept(&outbox, 0..10).await;
+    log.refused(1, &Error::Full("the disk is full".to_owned()));
+    assert!(!log.has_room());
+    let sending = send(&outbox);
+    bounded(async {
+        while !log.is_empty() {
+            tokio::task::yield_now().await;
+        }
+    })
+    .await;
+    accept(&outbox, 10..11).await;
+    assert!(log.has_room());
+    sending.stop().await;
+}

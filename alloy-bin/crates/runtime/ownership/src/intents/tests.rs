@@ -1,5 +1,9 @@
 //! Tests of single decisions about records, on a node without a successor.
 
+use std::sync::Arc;
+
+use alloy_cluster::{HandoverOptions, Rendezvous};
+
 use super::*;
 
 /// The random number generator SplitMix64.
