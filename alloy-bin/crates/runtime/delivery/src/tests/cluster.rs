@@ -126,17 +126,6 @@ impl Member {
         .await;
     }
 
-    /// Waits until the other members know this member's present state.
-    async fn has_reported(&self) {
-        let destination = self.destination();
-        let announcement = destination.dispatcher().announce();
-        eventually("the report is confirmed", async || {
-            let is_announced = destination.dispatcher().is_announced(announcement);
-            is_announced.then_some(())
-        })
-        .await;
-    }
-
     /// Ends the member without a word, and waits until its folder is free.
     async fn crash(self, sending: Sending) {
         self.membership.abort();
