@@ -113,6 +113,14 @@ impl Transport {
 
     /// Sends the bytes of a GET request with HTTP/1.1. Repeats it if a kept connection was closed at that moment.
     pub(super) async fn download(&self, uri: &Uri, request: &[u8]) -> anyhow::Result<Begun> {
+        let explain = match uri.scheme() == Some(&Scheme::HTTPS) {
+            true => explain_tls_failure,
+            false => explain_plain_failure,
+        };
+        self.begin_download(uri, request).await.map_err(explain)
+    }
+
+    async fn begin_download(&self, uri: &Uri, request: &[u8]) -> anyhow::Result<Begun> {
         let server = uri.authority().context("the URL has no host")?;
         let is_secure = uri.scheme() == Some(&Scheme::HTTPS);
         let secure = match is_secure {
