@@ -165,7 +165,15 @@ def lost_volume(hit: Hit, timeline: Timeline) -> list[Budget]:
     ):
         return []
     begin, end = hit.begin - DECISION_WAIT_S - 1, hit.begin + FLIGHT_S
-    return [Budget(harm, TRACES, begin, end) for harm in (Harm.SPAN_LOST, Harm.TRACE_INCOMPLETE)]
+    traces = TRACES
+    # A member that hears no other has no copy of the backlog that grows in an outage.
+    for split in timeline.during(hit.begin, hit.begin, "split"):
+        others = set(timeline.present(hit.begin)) - hit.members
+        is_alone = all((name in split.members) != (hit.members <= split.members) for name in others)
+        if is_alone and timeline.during(hit.begin - TAKEOVER_S, hit.begin, "endpoint away"):
+            begin = split.begin - DECISION_WAIT_S - 1
+            traces = items_in(end - begin, TRACE_S)
+    return [Budget(harm, traces, begin, end) for harm in (Harm.SPAN_LOST, Harm.TRACE_INCOMPLETE)]
 
 
 def moving_traces(hit: Hit, timeline: Timeline) -> list[Budget]:
@@ -230,14 +238,29 @@ def both_sides(hit: Hit, timeline: Timeline) -> list[Budget]:
         Budget(Harm.TRACE_INCOMPLETE, items_in(met - begin, TRACE_S), begin, met, hit.members),
         # When the sides meet, each may leave a slot to the other.
         Budget(Harm.SLOT_MISSED, 1, hit.end - INTERVAL_S, met),
+        *adopted_backlog(hit, timeline),
     ]
+
+
+def adopted_backlog(hit: Hit, timeline: Timeline) -> list[Budget]:
+    """In an outage, one side adopts the copy of the other side's spans. Both deliver them if the split lasts longer."""
+    found = []
+    for outage in timeline.during(hit.begin, hit.begin, "endpoint away"):
+        first = outage.begin - DECISION_WAIT_S - LAST_S
+        if outage.end < hit.end + DETECTION_S:
+            spans = items_in(hit.begin - first, SPAN_S)
+            found.append(Budget(Harm.SPAN_DOUBLED, spans, first, hit.begin))
+    return found
 
 
 def full_disk(hit: Hit, timeline: Timeline) -> list[Budget]:
     """Scrapes find no room until another member takes over."""
     idle = timeline.during(hit.begin, hit.end, "nobody can work")
     idle_s = sum(min(hit.end, other.end) - max(hit.begin, other.begin) for other in idle)
-    scrapes = items_in(REFUSING_S + idle_s, INTERVAL_S)
+    # A member that restarts meanwhile takes its targets again, until its WAL refuses them.
+    starts = timeline.during(hit.begin, hit.end, "starting")
+    attempts = 1 + sum(start.members == hit.members for start in starts)
+    scrapes = items_in(attempts * REFUSING_S + idle_s, INTERVAL_S)
     return [
         Budget(Harm.SCRAPE_LOST, scrapes, hit.begin, hit.end + 1, hit.members),
         Budget(Harm.MARKER_LOST, 1, hit.begin, hit.end + 1, hit.members),

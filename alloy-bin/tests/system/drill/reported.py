@@ -79,7 +79,10 @@ def bounds_of_refused(report: Report, evidence: Evidence, timeline: Timeline) ->
     # One refused probe stands for the whole scrape.
     scrapes = {(sample.target, sample.at) for sample in refused if sample.target is not None}
     pushed = sum(sample.target is None for sample in refused)
-    return len(certain - taken), len(scrapes) * SCRAPE_SAMPLES_MAX + pushed
+    # The second scrape of a slot is a duplicate, and no loss.
+    slots = {(sample.target, sample.at) for sample in taken if sample.target is not None}
+    lost = [sample for sample in certain - taken if (sample.target, sample.at) not in slots]
+    return len(lost), len(scrapes) * SCRAPE_SAMPLES_MAX + pushed
 
 
 def is_undisturbed(report: Report, at: float, timeline: Timeline) -> bool:
