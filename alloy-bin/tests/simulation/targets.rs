@@ -73,20 +73,21 @@ impl World {
         }
     }
 
-    /// A WAL refuses data until it has tried a full disk again. A member that hears nobody leaves the first slot of a new
-    /// target to the others if they are back a moment later.
+    /// Returns true if the agent may discard this page. Its WAL refuses data until it has tried a full disk again. After a
+    /// time without contact, it leaves a slot to the other members if it has not just scraped the target, or was cut off from it.
     fn may_discard(&self, host: Host, step: Step, item: Item) -> bool {
-        let run = &self.evidence.runs[&Stream::Samples];
         let earlier = self.evidence.scrapes.iter().rev();
         let mut recent = earlier.take_while(|scrape| step.at < scrape.step.at + 2 * SLOT_MS);
         let is_new = !recent.any(|scrape| scrape.item.key == item.key && scrape.step.by == step.by);
-        run.hits.iter().any(|hit| {
-            let is_full = hit.fault.kind == Kind::FullDisk && hit.hosts.contains(&host);
-            let is_back = hit.fault.kind == Kind::CutOff
-                && hit.hosts.contains(&host)
-                && self.now >= hit.fault.end();
-            let may_be_cut_off = hit.fault.kind.is_partition() && is_new || is_back;
-            (is_full || may_be_cut_off) && self.now <= hit.fault.end() + RETRY_MS
+        let hits = self.evidence.runs[&Stream::Samples].hits.iter();
+        let mut current = hits.filter(|hit| self.now <= hit.fault.end() + RETRY_MS);
+        current.any(|hit| {
+            let is_hit = hit.hosts.contains(&host);
+            match hit.fault.kind {
+                Kind::FullDisk => is_hit,
+                Kind::CutOff if is_hit && self.now >= hit.fault.end() => true,
+                kind => kind.is_partition() && is_new,
+            }
         })
     }
 
