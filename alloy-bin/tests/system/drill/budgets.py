@@ -41,8 +41,12 @@ class Budget:
     targets: frozenset[int] | None = None
     # The fault that makes members repeat a request. The item is older than its detection, and comes again after its beginning.
     across: float | None = None
+    # Whether the members keep the scrapes, so that these are lost only if Prometheus refuses them.
+    needs_refusal: bool = False
 
     def covers(self, difference: Difference) -> bool:
+        if self.needs_refusal and not difference.is_refused:
+            return False
         if self.across is not None:
             times = [step.at for step in difference.steps]
             if min(times) > self.across + DETECTION_S or max(times) < self.across:
@@ -138,7 +142,9 @@ def death(hit: Hit, until: float, timeline: Timeline) -> list[Budget]:
     return [
         missed(hit, noticed),
         *moving_traces(hit, timeline),
-        Budget(Harm.SCRAPE_LOST, scrapes, last, until, hit.members),
+        Budget(
+            Harm.SCRAPE_LOST, scrapes, last, until, hit.members, needs_refusal=hit.kind == "split"
+        ),
         Budget(Harm.SCRAPED_TWICE, 1, last, until, hit.members),
         Budget(Harm.SLOT_DOUBLED, 1, hit.begin - 1, until, hit.members),
         marker,

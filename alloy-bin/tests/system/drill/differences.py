@@ -60,6 +60,8 @@ class Difference:
     steps: tuple[Arrival, ...]
     # The target or the file.
     key: int | None = None
+    # Whether Prometheus has refused each scrape of a lost slot, so that no member has dropped one by itself.
+    is_refused: bool = False
 
 
 def of_target(evidence: Evidence, target: int) -> Iterator[Difference]:
@@ -79,7 +81,8 @@ def of_slots(evidence: Evidence, target: int) -> Iterator[Difference]:
         if not answers:
             yield Difference(Harm.SLOT_MISSED, subject, (Arrival("", due),), target)
         elif not stored:
-            yield Difference(Harm.SCRAPE_LOST, subject, steps, target)
+            is_refused = {step.member for step in steps} <= refused_members(evidence, target, due)
+            yield Difference(Harm.SCRAPE_LOST, subject, steps, target, is_refused)
         writers = [answer.member for answer in answers if answer.number in evidence.samples]
         for copy in range(1, len(answers)):
             if copy >= stored:
@@ -88,6 +91,17 @@ def of_slots(evidence: Evidence, target: int) -> Iterator[Difference]:
                 yield Difference(Harm.SLOT_REPEATED, subject, steps, target)
             else:
                 yield Difference(Harm.SLOT_DOUBLED, subject, steps, target)
+
+
+def refused_members(evidence: Evidence, target: int, due: float) -> set[str]:
+    """Returns the members from which Prometheus has refused a sample of this slot."""
+    return {
+        write.member
+        for write in evidence.writes
+        if not write.is_taken
+        for sample in write.samples
+        if sample.target == target and 0 <= round(sample.at - due, 3) < INTERVAL_S
+    }
 
 
 def slots_of(evidence: Evidence, target: int) -> dict[float, list[Answer]]:
