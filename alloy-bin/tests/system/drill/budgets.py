@@ -245,7 +245,16 @@ def both_sides(hit: Hit, timeline: Timeline) -> list[Budget]:
         # When the sides meet, each may leave a slot to the other.
         Budget(Harm.SLOT_MISSED, 1, hit.end - INTERVAL_S, met),
         *adopted_backlog(hit, timeline),
+        *overtaken_backlog(hit, timeline),
     ]
+
+
+def overtaken_backlog(hit: Hit, timeline: Timeline) -> list[Budget]:
+    """The scrapes that an outage keeps on either side have no copy on the other side, which may send newer ones first."""
+    if not timeline.during(hit.begin - TAKEOVER_S, hit.end, "endpoint away"):
+        return []
+    slots = items_in(hit.end - hit.begin, INTERVAL_S)
+    return [Budget(Harm.SCRAPE_LOST, slots, hit.begin, hit.end, needs_refusal=True)]
 
 
 def adopted_backlog(hit: Hit, timeline: Timeline) -> list[Budget]:
