@@ -72,7 +72,7 @@ class Delay:
 
 
 def budgets(hit: Hit, timeline: Timeline) -> list[Budget]:
-    """Returns the items that a fault may cost. A planned change costs none."""
+    """Returns the items that a fault may cost. A planned change alone costs none."""
     match hit.kind:
         case "killed":
             return death(hit, hit.begin + FLIGHT_S, timeline) + lost_volume(hit, timeline)
@@ -95,6 +95,8 @@ def budgets(hit: Hit, timeline: Timeline) -> list[Budget]:
             )
         case "split":
             return death(hit, hit.begin + DETECTION_S, timeline) + both_sides(hit, timeline)
+        case "stopped":
+            return stranded_backlog(hit, timeline)
         case "full disk":
             return full_disk(hit, timeline)
         case "targets unlisted":
@@ -180,6 +182,21 @@ def lost_volume(hit: Hit, timeline: Timeline) -> list[Budget]:
             begin = split.begin - DECISION_WAIT_S - 1
             traces = items_in(end - begin, TRACE_S)
     return [Budget(harm, traces, begin, end) for harm in (Harm.SPAN_LOST, Harm.TRACE_INCOMPLETE)]
+
+
+def stranded_backlog(hit: Hit, timeline: Timeline) -> list[Budget]:
+    """If all members stop in an outage, each keeps its backlog. The others do not wait long for one that returns out of their reach."""
+    partitions = timeline.during(hit.end, hit.end, "cut off", "split")
+    if timeline.present(hit.begin + 1) or not any(hit.members <= one.members for one in partitions):
+        return []
+    found = []
+    for outage in timeline.during(hit.begin, hit.begin, "endpoint away"):
+        first, last = outage.begin - LAST_S, hit.begin + FLIGHT_S
+        scrapes = items_in(last - first, INTERVAL_S)
+        found.append(
+            Budget(Harm.SCRAPE_LOST, scrapes, first, last, hit.members, needs_refusal=True)
+        )
+    return found
 
 
 def moving_traces(hit: Hit, timeline: Timeline) -> list[Budget]:
