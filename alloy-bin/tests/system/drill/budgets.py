@@ -181,6 +181,10 @@ def lost_volume(hit: Hit, timeline: Timeline) -> list[Budget]:
         if is_alone and timeline.during(hit.begin - TAKEOVER_S, hit.begin, "endpoint away"):
             begin = split.begin - DECISION_WAIT_S - 1
             traces = items_in(end - begin, TRACE_S)
+    # A member that is cut off gets no further spans, and can neither send nor copy those that it has.
+    for cut in timeline.during(hit.begin, hit.begin, "cut off"):
+        if cut.members == hit.members:
+            begin, end = cut.begin - DECISION_WAIT_S - 1, cut.begin + FLIGHT_S
     return [Budget(harm, traces, begin, end) for harm in (Harm.SPAN_LOST, Harm.TRACE_INCOMPLETE)]
 
 
