@@ -22,6 +22,8 @@ from .limits import DETECTION_S, FLIGHT_S, LAST_S, REFUSING_S, TAKEOVER_S, UNLIS
 
 # The items in the last requests of a member, as in the simulation.
 RESENT_ITEMS = 512
+# The number of members that save the position of a shared file.
+POSITION_HOLDERS = 3
 # A trace has two spans.
 SPAN_S = TRACE_S / 2
 # The traces that are under decision at a time.
@@ -246,8 +248,10 @@ def rereading(hit: Hit, timeline: Timeline) -> list[Budget]:
     """Both sides read the files. When they meet, a file goes on from the position of either side."""
     met = hit.end + TAKEOVER_S
     lines = items_in(met - hit.begin, LINE_S)
-    # A member that starts meanwhile may find no position, and reads from the beginning.
-    if timeline.during(hit.begin, hit.end, "starting"):
+    present = timeline.present(hit.begin)
+    larger_side = max(len(present & hit.members), len(present - hit.members))
+    # A member may find no position if it starts meanwhile, or if all that have one are on the other side. It reads from the beginning.
+    if timeline.during(hit.begin, hit.end, "starting") or larger_side >= POSITION_HOLDERS:
         lines = items_in(met - min(timeline.evidence.lines.values()), LINE_S)
     return [Budget(Harm.LINE_REREAD, lines, hit.begin, met)]
 
