@@ -253,7 +253,15 @@ def rereading(hit: Hit, timeline: Timeline) -> list[Budget]:
     # A member may find no position if it starts meanwhile, or if all that have one are on the other side. It reads from the beginning.
     if timeline.during(hit.begin, hit.end, "starting") or larger_side >= POSITION_HOLDERS:
         lines = items_in(met - min(timeline.evidence.lines.values()), LINE_S)
-    return [Budget(Harm.LINE_REREAD, lines, hit.begin, met)]
+    found = [Budget(Harm.LINE_REREAD, lines, hit.begin, met)]
+    # A second partition makes a third side.
+    for other in timeline.during(hit.begin, hit.end, "split", "cut off"):
+        if other.members != hit.members:
+            first, last = max(hit.begin, other.begin), min(hit.end, other.end) + TAKEOVER_S
+            found.append(
+                Budget(Harm.LINE_REREAD_AGAIN, items_in(last - first, LINE_S), first, last)
+            )
+    return found
 
 
 def both_sides(hit: Hit, timeline: Timeline) -> list[Budget]:

@@ -35,6 +35,7 @@ class Harm(enum.StrEnum):
     FALSE_MARKER = "false end marker"
     LINE_LOST = "line lost"
     LINE_REREAD = "line read by two owners"
+    LINE_REREAD_AGAIN = "line read by three owners"
     LINE_DOUBLED = "line stored twice"
     LINE_DISORDERED = "line out of order"
     SPAN_LOST = "span lost"
@@ -210,8 +211,10 @@ def of_lines(evidence: Evidence) -> Iterator[Difference]:
         yield Difference(
             Harm.LINE_REREAD if file in reread else Harm.LINE_DOUBLED, subject, steps, file
         )
+        has_three_owners = len({step.member for step in steps}) == len(steps) == 3
         for _ in steps[2:]:
-            yield Difference(Harm.LINE_DOUBLED, subject, steps, file)
+            harm = Harm.LINE_REREAD_AGAIN if has_three_owners else Harm.LINE_DOUBLED
+            yield Difference(harm, subject, steps, file)
 
 
 def of_traces(evidence: Evidence) -> Iterator[Difference]:
