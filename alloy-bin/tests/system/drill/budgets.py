@@ -333,10 +333,10 @@ def unlisted(hit: Hit, timeline: Timeline) -> list[Budget]:
 
 
 def taken_over(hit: Hit, timeline: Timeline) -> float:
-    """Returns when the others have the targets that a member has dropped. One that comes back meanwhile begins its wait anew."""
+    """Returns when the others have the targets that a member has dropped. One that starts or comes back meanwhile begins its own wait."""
     dropped = hit.begin + INTERVAL_S
-    failures = timeline.during(dropped, dropped + UNLISTED_S, "split", *FAILED)
-    returns = [failure.end for failure in failures if failure.end < dropped + UNLISTED_S]
+    absences = timeline.during(dropped, dropped + UNLISTED_S, "starting", "split", *FAILED)
+    returns = [absence.end for absence in absences if absence.end < dropped + UNLISTED_S]
     return max(returns, default=dropped) + UNLISTED_S
 
 
