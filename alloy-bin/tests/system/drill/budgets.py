@@ -305,14 +305,17 @@ def full_disk(hit: Hit, timeline: Timeline) -> list[Budget]:
     """Scrapes find no room until another member takes over."""
     idle = timeline.during(hit.begin, hit.end, "nobody can work")
     idle_s = sum(min(hit.end, other.end) - max(hit.begin, other.begin) for other in idle)
-    # A member that restarts meanwhile takes its targets again, until its WAL refuses them.
-    starts = timeline.during(hit.begin, hit.end, "starting")
-    attempts = 1 + sum(start.members == hit.members for start in starts)
-    scrapes = items_in(attempts * REFUSING_S + idle_s, INTERVAL_S)
+    scrapes = items_in(len(attempts(hit, timeline)) * REFUSING_S + idle_s, INTERVAL_S)
     return [
         Budget(Harm.SCRAPE_LOST, scrapes, hit.begin, hit.end + 1, hit.members),
         Budget(Harm.MARKER_LOST, 1, hit.begin, hit.end + 1, hit.members),
     ]
+
+
+def attempts(hit: Hit, timeline: Timeline) -> list[float]:
+    """Returns when a member begins to scrape with a full disk. After a restart it takes its targets again, until its WAL refuses them."""
+    starts = timeline.during(hit.begin, hit.end, "starting")
+    return [hit.begin, *(start.end for start in starts if start.members == hit.members)]
 
 
 def unlisted(hit: Hit, timeline: Timeline) -> list[Budget]:
@@ -368,7 +371,7 @@ def delays(hit: Hit, timeline: Timeline) -> list[Delay]:
             meeting = Delay(timeline.scraped_by(hit), hit.end, hit.end + TAKEOVER_S)
             return [takeover(hit, timeline), meeting]
         case "full disk":
-            return [Delay(hit.targets, hit.begin, hit.begin + TAKEOVER_S)]
+            return [Delay(hit.targets, at, at + TAKEOVER_S) for at in attempts(hit, timeline)]
         case "targets unlisted":
             return [Delay(hit.targets, hit.begin, taken_over(hit, timeline))]
     return []
