@@ -319,19 +319,13 @@ def attempts(hit: Hit, timeline: Timeline) -> list[float]:
 
 
 def unlisted(hit: Hit, timeline: Timeline) -> list[Budget]:
-    """A member ends the series of the targets that its discovery drops, and the others take these later."""
-    until = hit.end + INTERVAL_S
-    found = [
-        missed(
-            dataclasses.replace(hit, begin=hit.begin + INTERVAL_S),
-            taken_over(hit, timeline),
-        ),
-        Budget(Harm.FALSE_MARKER, 1, hit.begin - INTERVAL_S, until, hit.members),
-    ]
-    # As a successor it also ends the series of a member that fails. These markers can overtake a scrape of the next owner.
-    for failure in timeline.during(hit.begin, until, *FAILED):
-        noticed = failure.begin + DETECTION_S
-        found.append(Budget(Harm.SCRAPE_LOST, 1, failure.begin, noticed, targets=failure.targets))
+    """The others take the targets that a member's discovery drops. It ends their series only if it has no other member to ask."""
+    dropped = dataclasses.replace(hit, begin=hit.begin + INTERVAL_S)
+    found = [missed(dropped, taken_over(hit, timeline))]
+    for alone in timeline.times_alone(*hit.members):
+        first, last = max(hit.begin, alone.begin), min(hit.end + INTERVAL_S, alone.end)
+        if first < last:
+            found.append(Budget(Harm.FALSE_MARKER, 1, first, last, hit.members))
     return found
 
 

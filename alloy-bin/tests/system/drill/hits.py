@@ -112,16 +112,18 @@ class Timeline:
 
     def isolations(self, name: str) -> Iterator[Event]:
         """A member that has lost the others, or restarts without them, takes their targets only after the isolation time."""
-
-        def is_alone(at: float) -> bool:
-            return name in self.present(at) and not self.reached(name, at)
-
-        for alone in self.times_of("alone", (name,), is_alone):
+        for alone in self.times_alone(name):
             before = alone.begin - 2 * DETECTION_S
             lost = self.reached(name, before) - self.members_in(alone.begin, "stopped")
             if len(lost) > 1 or name not in self.present(alone.begin - STEP_S):
                 end = min(alone.end, alone.begin + ISOLATION_S)
                 yield Event("isolated", (name,), alone.begin, end)
+
+    def times_alone(self, name: str) -> Iterator[Event]:
+        def is_alone(at: float) -> bool:
+            return name in self.present(at) and not self.reached(name, at)
+
+        return self.times_of("alone", (name,), is_alone)
 
     def times_of(
         self, kind: str, members: tuple[str, ...], holds: Callable[[float], bool]
