@@ -106,6 +106,7 @@ def budgets(hit: Hit, timeline: Timeline) -> list[Budget]:
         case "nobody can work":
             return [
                 missed(hit, hit.end + DETECTION_S),
+                *discarded_pages(hit, timeline),
                 Budget(Harm.MARKER_LOST, 1, hit.begin, hit.end + DETECTION_S + INTERVAL_S),
                 # A member without its volume knows no decision about the traces that were under way.
                 Budget(Harm.TRACE_INCOMPLETE, TRACES, hit.begin - FLIGHT_S, hit.begin + 1),
@@ -309,6 +310,15 @@ def full_disk(hit: Hit, timeline: Timeline) -> list[Budget]:
     return [
         Budget(Harm.SCRAPE_LOST, scrapes, hit.begin, hit.end + 1, hit.members),
         Budget(Harm.MARKER_LOST, 1, hit.begin, hit.end + 1, hit.members),
+    ]
+
+
+def discarded_pages(hit: Hit, timeline: Timeline) -> list[Budget]:
+    """A member that was cut off leaves the first slot after that to the others, and cannot know that none of them works."""
+    return [
+        Budget(Harm.SCRAPE_LOST, 1, cut.end - FLIGHT_S, cut.end + INTERVAL_S, cut.members)
+        for cut in timeline.during(hit.begin, hit.end, "cut off")
+        if hit.overlaps(cut.end, cut.end)
     ]
 
 
