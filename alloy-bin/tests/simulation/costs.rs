@@ -1,18 +1,26 @@
-//! The budgets of the items that only agents have. They add to those of the library's `budgets.rs`, and take their times from there.
+//! The budgets of the items that only agents have. They add to those of the library's `budgets.rs`, and name their events in its table.
+
+use std::ops::RangeInclusive;
 
 use crate::clients::{SECOND_SPAN, SERIES_DELTAS, error_span, push_time};
 use crate::configuration::DECISION_WAIT_MS;
 use crate::evidence::Stream;
 use crate::files::SHARED_FILES;
+use crate::promise::budgets::table::{self, Cause, DAMAGE, NO_POSITION, OVERLAP, SPLIT};
 use crate::promise::budgets::{self, Budget, Harm, Rules};
 use crate::promise::history::{Item, Ms, ROW_MS, SLOT_MS, TARGETS};
 use crate::promise::run::{Hit, Run};
 use crate::promise::schedule::Kind;
-use crate::promise::times::{DETECTION_MS, LAST_MS, PAUSE_MS, TAKEOVER_MS};
+use crate::promise::times::{DETECTION_MS, LAST_MS, TAKEOVER_MS};
 use crate::targets::GROUP_MS;
 
 /// The number of members that save the position of a shared file.
 const POSITION_HOLDERS: usize = 3;
+
+const WRONG_CLOCK: &str = "Smaller cases: a clock is wrong";
+const SET_ASIDE: &str = "Data that an endpoint refuses: it is set aside";
+
+const _: () = assert!(DECISION_WAIT_MS == table::DECISION_WAIT_MS);
 
 pub(crate) fn rules(stream: Stream) -> Rules {
     let (keys, budgets): (_, fn(&Run) -> Vec<Budget>) = match stream {
@@ -22,7 +30,15 @@ pub(crate) fn rules(stream: Stream) -> Rules {
         Stream::Spans => (0..0, of_spans),
         Stream::Deltas => (0..0, of_deltas),
     };
-    Rules { keys, budgets }
+    let data: fn(Item) -> &'static str = match stream {
+        Stream::SharedLines | Stream::MirroredLines | Stream::LocalLines => |_| "lines",
+        _ => budgets::data,
+    };
+    Rules {
+        keys,
+        data,
+        budgets,
+    }
 }
 
 impl Hit {
@@ -52,7 +68,6 @@ impl Hit {
 /// A scrape that is late has its own timestamp. So the receiver keeps both scrapes of a slot that two members take around a failure.
 fn of_samples(run: &Run) -> Vec<Budget> {
     let mut budgets = budgets::budgets(run);
-    budgets.push(budget(Harm::Lost, run.passed_by_clocks.clone()));
     for hit in run.hits.iter().filter(|hit| hit.is_failure()) {
         let (at, end) = (hit.fault.at, hit.fault.end());
         // A member that returns from a stall asks the others before it scrapes.
@@ -67,16 +82,21 @@ fn of_samples(run: &Run) -> Vec<Budget> {
             let is_near = (at - SLOT_MS..=until).contains(&item.due());
             is_near && steps.len() > 1 && steps.iter().any(|step| hit.processes.contains(&step.by))
         });
-        budgets.push(budget(Harm::Doubled, twice));
+        budgets.push(Budget::new(hit.failure(), Harm::Doubled, twice));
     }
     for hit in run.hits.iter().filter(|hit| hit.fails_some_requests()) {
-        budgets.push(budget(Harm::Lost, set_aside_by_former_owners(hit, run)));
+        let scrapes = set_aside_by_former_owners(hit, run);
+        budgets.push(Budget::new(hit.cause(SET_ASIDE), Harm::Lost, scrapes));
     }
     for hit in run
         .hits
         .iter()
         .filter(|hit| hit.fault.kind == Kind::WrongClock)
     {
+        let budget = |harm, items| Budget::new(hit.cause(WRONG_CLOCK), harm, items);
+        budgets.push(budget(Harm::Lost, run.passed_by_clocks.clone()));
+        // `clocks.rs` notes the slots that a sample from ahead has filled as waits.
+        budgets.push(budget(Harm::Missed, budgets::waiting(run)));
         // A member whose clock is set leaves out the next scrape, which can begin a moment after its slot.
         for &key in hit.keys.range(..TARGETS) {
             let times = [hit.fault.at + SLOT_MS - GROUP_MS, hit.fault.at + SLOT_MS];
@@ -153,14 +173,17 @@ fn of_shared_lines(run: &Run) -> Vec<Budget> {
         }
         budgets.extend(budgets::of_partition(hit, run));
         if kind == Kind::LoneStart || hit.overlaps(run) || hit.holders.len() >= POSITION_HOLDERS {
-            let until = hit.fault.end() + TAKEOVER_MS;
-            budgets.push(budget(Harm::Reread, items(run, |item| item.due() <= until)));
+            let cause = hit.cause(NO_POSITION);
+            let window = cause.window("lines", Harm::Reread);
+            let lines = items(run, |item| window.contains(&item.due()));
+            budgets.push(Budget::new(cause, Harm::Reread, lines));
         }
     }
     budgets.retain(|budget| matches!(budget.harm, Harm::Reread | Harm::Reordered));
     for hit in &run.hits {
         if hit.fails_some_requests() {
-            budgets.push(budget(Harm::Reordered, passed_while_set_aside(hit, run)));
+            let lines = passed_while_set_aside(hit, run);
+            budgets.push(Budget::new(hit.cause(SET_ASIDE), Harm::Reordered, lines));
         }
     }
     budgets
@@ -182,23 +205,26 @@ fn passed_while_set_aside(hit: &Hit, run: &Run) -> Vec<Item> {
 fn of_local_lines(run: &Run) -> Vec<Budget> {
     let mut budgets = Vec::new();
     for hit in &run.hits {
-        let at = hit.fault.at;
-        let last = items(run, |item| {
-            let written = run.history.items[&item].accepted[0];
-            hit.processes.contains(&written.by)
-                && (at.saturating_sub(LAST_MS)..=at).contains(&written.at)
-        });
-        match hit.fault.kind {
-            Kind::PowerFailure => budgets.push(budget(Harm::Doubled, last)),
-            Kind::LostDisk | Kind::LostNode if hit.exposes_backlog(run) => {
-                budgets.push(budget(Harm::Lost, hit.backlog(run)));
-            }
+        let last_lines = |event, harm| {
+            let cause = hit.cause(event);
+            let window = cause.window("lines", harm);
+            let lines = items(run, |item| {
+                let written = run.history.items[&item].accepted[0];
+                hit.processes.contains(&written.by) && window.contains(&written.at)
+            });
+            Budget::new(cause, harm, lines)
+        };
+        let backlog = |event| Budget::new(hit.cause(event), Harm::Lost, hit.backlog(run));
+        budgets.push(match hit.fault.kind {
+            Kind::PowerFailure => last_lines("Lines of files: the power fails", Harm::Doubled),
+            Kind::LostDisk | Kind::LostNode if hit.exposes_backlog(run) => backlog(OVERLAP),
             Kind::LostDisk | Kind::LostNode | Kind::Replacement => {
-                budgets.push(budget(Harm::Lost, last))
+                let event = "Lines of files: a local file goes with the volume";
+                last_lines(event, Harm::Lost)
             }
-            Kind::Damage => budgets.push(budget(Harm::Lost, hit.backlog(run)).at_most(1)),
-            _ => {}
-        }
+            Kind::Damage => backlog(DAMAGE).at_most(1),
+            _ => continue,
+        });
     }
     budgets
 }
@@ -216,13 +242,17 @@ fn of_spans(run: &Run) -> Vec<Budget> {
         error_span(item.number) == Some(SECOND_SPAN)
             && !life.is_some_and(|life| life.accepted.iter().any(|step| is_in_time(step.at)))
     });
-    budgets.push(budget(Harm::Lost, undecided));
+    let cause = Cause::at_any_time("Smaller cases: a span comes after the decision");
+    budgets.push(Budget::new(cause, Harm::Lost, undecided));
     for hit in run.hits.iter().filter(|hit| hit.is_failure()) {
-        let (at, end) = (hit.fault.at, hit.fault.end());
-        let until = if hit.splits(run) { end } else { at } + DETECTION_MS;
-        let mut open = pushed(run, at - DECISION_WAIT_MS - LAST_MS, until);
+        let mut cause = hit.cause("A member fails while it samples traces");
+        let from = *cause.window("pushes", Harm::Lost).start();
+        if hit.splits(run) {
+            cause = hit.cause(SPLIT);
+        }
+        let mut open = pushed(run, from..=*cause.window("pushes", Harm::Lost).end());
         if hit.overlaps(run) {
-            budgets.push(budget(Harm::Doubled, at_least_once(hit, run)));
+            budgets.push(at_least_once(hit, run));
         }
         // The span with the error is safe in the WAL of its member. The other one may be decided without it.
         if !matches!(
@@ -231,7 +261,7 @@ fn of_spans(run: &Run) -> Vec<Budget> {
         ) {
             open.retain(|item| error_span(item.number) != Some(item.key));
         }
-        budgets.push(budget(Harm::Lost, open));
+        budgets.push(Budget::new(cause, Harm::Lost, open));
     }
     budgets
 }
@@ -241,38 +271,36 @@ fn of_deltas(run: &Run) -> Vec<Budget> {
     let mut budgets = budgets::budgets(run);
     for hit in run.hits.iter().filter(|hit| hit.is_failure()) {
         let (at, end) = (hit.fault.at, hit.fault.end());
-        let mut harmed = pushed(run, at - LAST_MS, at + DETECTION_MS);
+        let mut harmed = pushed(run, at - LAST_MS..=at + DETECTION_MS);
         if hit.splits(run) {
             // Both sides write their own sums of a series.
             let series_ms = SERIES_DELTAS * ROW_MS;
-            harmed = pushed(run, at.saturating_sub(series_ms), end + DETECTION_MS);
+            harmed = pushed(run, at.saturating_sub(series_ms)..=end + DETECTION_MS);
             harmed.extend(&hit.pending);
         }
         if hit.overlaps(run) {
-            budgets.push(budget(Harm::Doubled, at_least_once(hit, run)));
+            budgets.push(at_least_once(hit, run));
         }
-        budgets.push(budget(Harm::Lost, harmed.clone()));
-        budgets.push(budget(Harm::Doubled, harmed));
+        budgets.push(Budget::new(hit.failure(), Harm::Lost, harmed.clone()));
+        budgets.push(Budget::new(hit.failure(), Harm::Doubled, harmed));
     }
     budgets
 }
 
 /// Returns the pushes that overlapping faults may double: those that are undelivered, or come before the cluster has recovered.
-fn at_least_once(hit: &Hit, run: &Run) -> Vec<Item> {
-    let mut doubled = pushed(
-        run,
-        hit.fault.at - DECISION_WAIT_MS - LAST_MS,
-        hit.fault.end() + PAUSE_MS,
-    );
+fn at_least_once(hit: &Hit, run: &Run) -> Budget {
+    let cause = hit.cause(OVERLAP);
+    let until = *cause.window("pushes", Harm::Doubled).end();
+    let mut doubled = pushed(run, hit.fault.at - DECISION_WAIT_MS - LAST_MS..=until);
     doubled.extend(&hit.pending);
-    doubled
+    Budget::new(cause, Harm::Doubled, doubled)
 }
 
 /// Returns the items that were acknowledged in this time.
-fn pushed(run: &Run, from: Ms, until: Ms) -> Vec<Item> {
+fn pushed(run: &Run, times: RangeInclusive<Ms>) -> Vec<Item> {
     items(run, |item| {
         let steps = &run.history.items[&item].accepted;
-        steps.iter().any(|step| (from..=until).contains(&step.at))
+        steps.iter().any(|step| times.contains(&step.at))
     })
 }
 
@@ -283,12 +311,4 @@ fn items(run: &Run, is_wanted: impl Fn(Item) -> bool) -> Vec<Item> {
         .copied()
         .filter(|item| is_wanted(*item))
         .collect()
-}
-
-fn budget(harm: Harm, items: Vec<Item>) -> Budget {
-    Budget {
-        harm,
-        count: items.len(),
-        items,
-    }
 }

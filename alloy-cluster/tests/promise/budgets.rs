@@ -1,20 +1,24 @@
-//! The budget of each fault: the items that it may cost, as in `docs/concepts/what-can-be-lost.md`. A budget
-//! lists its items; a time alone excuses nothing.
+//! The budget of each fault: the items that it may cost. A budget lists its items; a time alone excuses nothing. It also
+//! names its event in `budgets.md`, whose row bounds them.
 
-use std::collections::BTreeSet;
+pub(crate) mod table;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 
 use alloy_cluster::Key;
 
+use self::table::{Cause, DAMAGE, DEATH, NO_POSITION, OVERLAP, SPLIT, UNABLE};
 use super::freshness::interruption;
 use super::history::{Item, KEYS, Ms, Process, REPLAYED, ROW_MS, SLOT_MS, Step, TARGETS};
 use super::run::{Hit, LOOK_MS, Run, SLOW_ANSWER_MS};
 use super::schedule::{ANSWER_MS, Kind};
-use super::times::{ABSENCE_MS, DETECTION_MS, ISOLATION_MS, LAST_MS, PAUSE_MS, TAKEOVER_MS};
+use super::times::{ABSENCE_MS, DETECTION_MS, ISOLATION_MS, LAST_MS, PAUSE_MS};
 
 /// The rules for targets, feeds and pushes.
 pub(crate) const RULES: Rules = Rules {
     keys: 0..KEYS,
+    data,
     budgets,
 };
 
@@ -22,6 +26,8 @@ pub(crate) const RULES: Rules = Rules {
 pub(crate) struct Rules {
     /// The keys whose items have to arrive.
     pub(crate) keys: Range<Key>,
+    /// Returns the word of `budgets.md` for the kind of an item.
+    pub(crate) data: fn(Item) -> &'static str,
     pub(crate) budgets: fn(&Run) -> Vec<Budget>,
 }
 
@@ -43,6 +49,7 @@ pub(crate) enum Harm {
 /// The items that may come to harm once. An item can be listed several times.
 #[derive(Debug, Clone)]
 pub(crate) struct Budget {
+    cause: Cause,
     pub(crate) harm: Harm,
     pub(crate) items: Vec<Item>,
     /// The most of these items that are harmed.
@@ -50,7 +57,17 @@ pub(crate) struct Budget {
 }
 
 impl Budget {
-    fn new(harm: Harm, items: impl IntoIterator<Item = Item>) -> Self {
+    pub(crate) fn new(cause: Cause, harm: Harm, items: Vec<Item>) -> Self {
+        Budget {
+            cause,
+            harm,
+            count: items.len(),
+            items,
+        }
+    }
+
+    /// Returns a budget for those of the items to which this harm can happen in the library.
+    fn of_kinds(cause: Cause, harm: Harm, items: impl IntoIterator<Item = Item>) -> Self {
         let mut items: Vec<Item> = items.into_iter().collect();
         // No fault may cost a row of a feed that is replayed, or its order.
         items.retain(|item| match harm {
@@ -60,11 +77,7 @@ impl Budget {
             Harm::Reordered => (TARGETS..REPLAYED).contains(&item.key),
             Harm::Lost => !(REPLAYED..KEYS).contains(&item.key),
         });
-        Budget {
-            harm,
-            count: items.len(),
-            items,
-        }
+        Budget::new(cause, harm, items)
     }
 
     pub(crate) fn at_most(self, count: usize) -> Self {
@@ -73,9 +86,57 @@ impl Budget {
             ..self
         }
     }
+
+    /// Removes the items that were neither due nor accepted within the times of the budget's row. For one that is stored
+    /// twice, the time at which it was stored counts, too.
+    pub(crate) fn keep_within_row(&mut self, run: &Run, rules: &Rules) {
+        let (cause, harm) = (self.cause, self.harm);
+        let mut windows = BTreeMap::new();
+        self.items.retain(|item| {
+            let window = &*windows
+                .entry((rules.data)(*item))
+                .or_insert_with_key(|data| cause.window(data, harm));
+            let is_within = |steps: &[Step]| steps.iter().any(|step| window.contains(&step.at));
+            item.key < KEYS && window.contains(&item.due())
+                || run.history.items.get(item).is_some_and(|life| {
+                    is_within(&life.accepted) || harm == Harm::Doubled && is_within(&life.stored)
+                })
+        });
+        self.count = self.count.min(self.items.len());
+    }
 }
 
 impl Hit {
+    /// Returns this fault as an event of `budgets.md`.
+    pub(crate) fn cause(&self, event: &'static str) -> Cause {
+        Cause {
+            event,
+            begin: self.fault.at,
+            end: self.fault.end(),
+        }
+    }
+
+    /// Returns the event of a fault by which members lose their keys without a handover.
+    pub(crate) fn failure(&self) -> Cause {
+        self.cause(match self.fault.kind {
+            Kind::FullDisk => UNABLE,
+            kind if kind.is_partition() || kind == Kind::OneWayLink => SPLIT,
+            _ => DEATH,
+        })
+    }
+
+    /// Returns the event for which the members' targets are not scraped.
+    fn interruption(&self, run: &Run) -> Cause {
+        self.cause(match self.fault.kind {
+            Kind::KillAll => "… and no other member can work",
+            _ if self.overlaps(run) => OVERLAP,
+            Kind::FullDisk | Kind::Unlisted => UNABLE,
+            Kind::SmallLog => "… while its WAL is at its limit",
+            Kind::OneWayLink => "… in one direction",
+            _ => DEATH,
+        })
+    }
+
     /// Returns true if another fault of a member comes before the cluster has recovered from this one, or the reverse.
     pub(crate) fn overlaps(&self, run: &Run) -> bool {
         let mut others = run.hits.iter().map(|other| other.fault);
@@ -135,15 +196,36 @@ pub(crate) fn budgets(run: &Run) -> Vec<Budget> {
     for hit in &run.hits {
         budgets.extend(of_fault(hit, run));
     }
-    let waiting = run.waits.iter().flat_map(|wait| {
-        due(
-            [wait.key],
-            wait.at.saturating_sub(SLOT_MS + LOOK_MS)..=wait.at + LOOK_MS,
-        )
-    });
-    budgets.push(Budget::new(Harm::Missed, BTreeSet::from_iter(waiting)));
+    let waiting = waiting(run);
+    for hit in run
+        .hits
+        .iter()
+        .filter(|hit| !hit.fault.kind.is_of_endpoint())
+    {
+        let cause = hit.cause("… and members wait for one that stays away");
+        budgets.push(Budget::new(cause, Harm::Missed, waiting.clone()));
+    }
     budgets.extend(of_old_states(run));
     budgets
+}
+
+/// Returns the kind of an item of a target, a feed or a sender.
+pub(crate) fn data(item: Item) -> &'static str {
+    match item.key {
+        ..TARGETS => "scrapes",
+        TARGETS..KEYS => "feeds",
+        KEYS.. => "pushes",
+    }
+}
+
+/// Returns the slots in which their target has waited.
+pub(crate) fn waiting(run: &Run) -> Vec<Item> {
+    let mut slots = BTreeSet::new();
+    for wait in run.waits.iter().filter(|wait| wait.key < TARGETS) {
+        let times = wait.at.saturating_sub(SLOT_MS + LOOK_MS)..=wait.at + LOOK_MS;
+        slots.extend(due([wait.key], times));
+    }
+    slots.into_iter().collect()
 }
 
 /// Returns the items that one fault may cost.
@@ -151,10 +233,10 @@ fn of_fault(hit: &Hit, run: &Run) -> Vec<Budget> {
     let (at, end) = (hit.fault.at, hit.fault.end());
     let mut budgets = Vec::new();
     if let Some(until) = interruption(hit, run) {
-        budgets.push(Budget::new(
-            Harm::Missed,
-            due(hit.keys.clone(), at - SLOT_MS..=until),
-        ));
+        let cause = hit.interruption(run);
+        let from = *cause.window("scrapes", Harm::Missed).start();
+        let slots = due(hit.keys.clone(), from..=until);
+        budgets.push(Budget::of_kinds(cause, Harm::Missed, slots));
     }
     match hit.fault.kind {
         Kind::Kill
@@ -165,7 +247,9 @@ fn of_fault(hit: &Hit, run: &Run) -> Vec<Budget> {
         | Kind::KillAll => budgets.extend(of_death(hit, run, at)),
         Kind::Damage => {
             budgets.extend(of_death(hit, run, at));
-            budgets.push(Budget::new(Harm::Lost, hit.pending.clone()).at_most(1));
+            budgets.push(
+                Budget::of_kinds(hit.cause(DAMAGE), Harm::Lost, hit.pending.clone()).at_most(1),
+            );
         }
         Kind::CutOff | Kind::Split | Kind::FlappingLink => {
             budgets.extend(of_death(hit, run, at + DETECTION_MS));
@@ -175,7 +259,8 @@ fn of_fault(hit: &Hit, run: &Run) -> Vec<Budget> {
             budgets.extend(of_partition(hit, run))
         }
         // A key that moves between the two runs on both.
-        Kind::OneWayLink => budgets.push(Budget::new(
+        Kind::OneWayLink => budgets.push(Budget::of_kinds(
+            hit.cause(SPLIT),
             Harm::Reread,
             due(hit.keys.clone(), at - LAST_MS..=end + LAST_MS),
         )),
@@ -215,18 +300,23 @@ fn of_death(hit: &Hit, run: &Run, until: Ms) -> Vec<Budget> {
         &hit.processes,
         unsynced_since - LAST_MS - answer_ms..=until + 10,
     );
+    let (cause, overlap) = (hit.failure(), hit.cause(OVERLAP));
+    // A slow endpoint or disk is a second fault, which leaves older requests in doubt.
+    let is_slow = is_endpoint_slow || unsynced_since < at;
     let mut budgets = vec![
         // The progress of a feed is never ahead of the rows that are safe.
-        Budget::new(
+        Budget::of_kinds(
+            cause,
             Harm::Lost,
             last.iter().copied().filter(|item| !item.is_of_feed()),
         ),
-        Budget::new(
+        Budget::of_kinds(
+            cause,
             Harm::Reread,
             accepted(run, &hit.processes, at - LAST_MS - ROW_MS..=until),
         ),
-        Budget::new(Harm::Doubled, sent),
-        Budget::new(Harm::Reordered, last),
+        Budget::of_kinds(if is_slow { overlap } else { cause }, Harm::Doubled, sent),
+        Budget::of_kinds(cause, Harm::Reordered, last),
     ];
     // The confirmation of a member that returns can overtake the news that its copy is adopted.
     let returns_to_late_messages = run.hits.iter().any(|Hit { fault, .. }| {
@@ -234,7 +324,11 @@ fn of_death(hit: &Hit, run: &Run, until: Ms) -> Vec<Budget> {
     });
     let loses_power = hit.overlaps(run) && hit.fault.kind == Kind::PowerFailure;
     if hit.exposes_backlog(run) || loses_power || returns_to_late_messages {
-        budgets.push(Budget::new(Harm::Doubled, sent_from_backlogs(hit, run)));
+        budgets.push(Budget::of_kinds(
+            overlap,
+            Harm::Doubled,
+            sent_from_backlogs(hit, run),
+        ));
     }
     if hit.exposes_backlog(run) {
         let mut backlog = hit.backlog(run);
@@ -242,8 +336,8 @@ fn of_death(hit: &Hit, run: &Run, until: Ms) -> Vec<Budget> {
             // The member brings its records back, so they come to harm only if the others have given up waiting.
             backlog.retain(|item| !was_waiting(run, *item, hit.fault.end() + DETECTION_MS));
         }
-        budgets.push(Budget::new(Harm::Lost, backlog.clone()));
-        budgets.push(Budget::new(Harm::Reordered, backlog));
+        budgets.push(Budget::of_kinds(overlap, Harm::Lost, backlog.clone()));
+        budgets.push(Budget::of_kinds(overlap, Harm::Reordered, backlog));
     }
     budgets
 }
@@ -288,14 +382,13 @@ pub(crate) fn of_partition(hit: &Hit, run: &Run) -> Vec<Budget> {
         .count()
         .max(1);
     let targets = backlog.iter().copied().filter(|item| item.is_of_target());
+    let cause = hit.cause(SPLIT);
+    let rows = due(TARGETS..KEYS, cause.window("feeds", Harm::Reread));
     vec![
-        Budget::new(
-            Harm::Reread,
-            due(TARGETS..KEYS, at - LAST_MS - ROW_MS..=end + TAKEOVER_MS).repeat(sides),
-        ),
-        Budget::new(Harm::Lost, targets),
-        Budget::new(Harm::Reordered, backlog),
-        Budget::new(Harm::Doubled, sent_from_backlogs(hit, run)),
+        Budget::of_kinds(cause, Harm::Reread, rows.repeat(sides)),
+        Budget::of_kinds(cause, Harm::Lost, targets),
+        Budget::of_kinds(cause, Harm::Reordered, backlog),
+        Budget::of_kinds(cause, Harm::Doubled, sent_from_backlogs(hit, run)),
     ]
 }
 
@@ -364,7 +457,13 @@ pub(crate) fn of_old_states(run: &Run) -> Vec<Budget> {
             is_apart && hit.overlaps(run) && (times.contains(&restart.first.due()) || is_replayed)
         });
         if has_reason && !restart.has_state_in_reach || is_of_rival {
-            budgets.push(Budget::new(
+            let cause = Cause {
+                event: NO_POSITION,
+                begin: at,
+                end: at,
+            };
+            budgets.push(Budget::of_kinds(
+                cause,
                 Harm::Reread,
                 due([restart.first.key], restart.first.due()..=at),
             ));

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::AddAssign;
 
+use super::budgets::table::Cause;
 use super::budgets::{Budget, Harm, Rules};
 use super::freshness::Exceptions;
 use super::history::{Item, Life, SLOT_MS, TARGETS};
@@ -32,20 +33,9 @@ pub(crate) fn check(run: &Run, rules: &Rules) -> Verdict {
     let history = &run.history;
     let mut checker = Checker {
         run,
-        budgets: (rules.budgets)(run),
+        budgets: granted(run, rules),
         verdict: Verdict::default(),
     };
-    let mut unanswered = run.unanswered.clone();
-    unanswered.retain(|item| !item.is_of_target());
-    checker.budgets.push(Budget {
-        harm: Harm::Doubled,
-        count: unanswered.len(),
-        items: unanswered,
-    });
-    // A budget for one of many items pays last.
-    checker
-        .budgets
-        .sort_by_key(|budget| budget.count < budget.items.len());
     let mut allowed: BTreeMap<Harm, (BTreeSet<Item>, usize)> = BTreeMap::new();
     for budget in &checker.budgets {
         let (items, count) = allowed.entry(budget.harm).or_default();
@@ -97,6 +87,21 @@ pub(crate) fn check(run: &Run, rules: &Rules) -> Verdict {
         );
     }
     Verdict { totals, violations }
+}
+
+/// Returns the budgets of a run, each within the bounds of its row in `budgets.md`, in the order in which they pay.
+fn granted(run: &Run, rules: &Rules) -> Vec<Budget> {
+    let mut budgets = (rules.budgets)(run);
+    let mut unanswered = run.unanswered.clone();
+    unanswered.retain(|item| !item.is_of_target());
+    let cause = Cause::at_any_time("Smaller cases: a request has no answer");
+    budgets.push(Budget::new(cause, Harm::Doubled, unanswered));
+    // A budget for one of many items pays last.
+    budgets.sort_by_key(|budget| budget.count < budget.items.len());
+    for budget in &mut budgets {
+        budget.keep_within_row(run, rules);
+    }
+    budgets
 }
 
 impl Checker<'_> {

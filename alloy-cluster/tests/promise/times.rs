@@ -12,8 +12,8 @@ pub(crate) const RELIEF_MS: Ms = time("| relief | ");
 pub(crate) const ABSENCE_MS: Ms = time("| absence | ");
 pub(crate) const PAUSE_MS: Ms = time("| recovery | ");
 
-/// Returns the seconds that follow this beginning of a row, in milliseconds. The build fails if the table lacks the row.
-const fn time(beginning: &str) -> Ms {
+/// Returns the seconds that follow this beginning of a row, in milliseconds. Panics if the table lacks the row.
+pub(crate) const fn time(beginning: &str) -> Ms {
     let (table, beginning) = (include_bytes!("times.md"), beginning.as_bytes());
     let (mut at, mut matched) = (0, 0);
     while matched < beginning.len() {

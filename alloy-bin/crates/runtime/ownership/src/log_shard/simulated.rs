@@ -42,6 +42,7 @@ const SUITE: Suite = Suite {
     new_jobs: files::Files::start,
     rules: Rules {
         keys: files::FILES,
+        data: |_| "lines",
         budgets,
     },
 };
