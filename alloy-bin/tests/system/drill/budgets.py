@@ -1,12 +1,13 @@
 """The budget of each fault: the items that it may cost, and the age that data may reach.
 
-These are the rules of `alloy-cluster/tests/promise/budgets.rs`, and the rows of docs/concepts/what-can-be-lost.md for what the simulation lacks.
-Each budget has a number of items, and none has a lost line.
+Each budget names its event in `alloy-cluster/tests/promise/budgets.md`, whose row bounds the times of its items. Each has a number of items,
+and none has a lost line.
 """
 
 import dataclasses
 import math
 
+from . import table
 from .differences import Difference, Harm
 from .evidence import (
     BACKLOG_WAIT_S,
@@ -19,6 +20,7 @@ from .evidence import (
 )
 from .hits import ALL_TARGETS, FAILED, UNABLE, Hit, Timeline
 from .limits import DETECTION_S, FLIGHT_S, LAST_S, REFUSING_S, TAKEOVER_S, UNLISTED_S
+from .table import Cause
 
 # The items in the last requests of a member, as in the simulation.
 RESENT_ITEMS = 512
@@ -32,7 +34,7 @@ TRACES = round(DECISION_WAIT_S / TRACE_S)
 
 @dataclasses.dataclass(frozen=True)
 class Budget:
-    """A number of items that may come to harm. For targets and files, it is the number for each of them."""
+    """A number of items that may come to harm. For targets and files, it is the number for each of them. `grant` makes one."""
 
     harm: Harm
     items: int
@@ -77,26 +79,23 @@ def budgets(hit: Hit, timeline: Timeline) -> list[Budget]:
     """Returns the items that a fault may cost. A planned change alone costs none."""
     match hit.kind:
         case "killed":
-            return death(hit, hit.begin + FLIGHT_S, timeline) + lost_volume(hit, timeline)
+            return death(hit, timeline) + lost_volume(hit, timeline)
         case "stalled":
             # When it continues, its lanes send before it hears that its backlog is adopted.
-            resent = Budget(
+            resent = grant(
+                hit.cause(table.RETURN),
                 Harm.SPAN_DOUBLED,
                 RESENT_ITEMS,
                 hit.end - FLIGHT_S,
                 hit.end + 1,
-                hit.members,
+                members=hit.members,
                 across=hit.begin,
             )
-            return [*death(hit, hit.begin + FLIGHT_S, timeline), *comeback(hit), resent]
+            return [*death(hit, timeline), *comeback(hit), resent]
         case "cut off":
-            return (
-                death(hit, hit.begin + DETECTION_S, timeline)
-                + comeback(hit)
-                + cut_off(hit, timeline)
-            )
+            return death(hit, timeline) + comeback(hit) + cut_off(hit, timeline)
         case "split":
-            return death(hit, hit.begin + DETECTION_S, timeline) + both_sides(hit, timeline)
+            return death(hit, timeline) + both_sides(hit, timeline)
         case "stopped":
             return stranded_backlog(hit, timeline)
         case "full disk":
@@ -104,34 +103,62 @@ def budgets(hit: Hit, timeline: Timeline) -> list[Budget]:
         case "targets unlisted":
             return unlisted(hit, timeline)
         case "nobody can work":
+            cause, noticed = hit.cause(table.NOBODY_WORKS), hit.end + DETECTION_S
             return [
-                missed(hit, hit.end + DETECTION_S),
+                missed(cause, hit, noticed),
                 *discarded_pages(hit, timeline),
-                Budget(Harm.MARKER_LOST, 1, hit.begin, hit.end + DETECTION_S + INTERVAL_S),
+                grant(cause, Harm.MARKER_LOST, 1, end=noticed + INTERVAL_S),
                 # A member without its volume knows no decision about the traces that were under way.
-                Budget(Harm.TRACE_INCOMPLETE, TRACES, hit.begin - FLIGHT_S, hit.begin + 1),
+                open_traces(hit),
             ]
         case "endpoint away" | "answers lost":
             # One line goes ahead, to show whether the content of a request is why it fails.
-            return [Budget(Harm.LINE_DISORDERED, 1, hit.begin, hit.end + TAKEOVER_S)]
+            return [grant(hit.cause(table.LINE_AHEAD), Harm.LINE_DISORDERED, 1)]
         case "machine stalled":
-            return [missed(hit, hit.end)]
+            return [missed(hit.cause(table.PAUSE), hit, hit.end)]
     return []
+
+
+def grant(
+    cause: Cause,
+    harm: Harm,
+    items: int,
+    begin: float = -math.inf,
+    end: float | None = None,
+    *,
+    members: frozenset[str] | None = None,
+    targets: frozenset[int] | None = None,
+    across: float | None = None,
+    needs_refusal: bool = False,
+) -> Budget:
+    """Returns a budget with the times of its row in the table. `begin` and `end` narrow these; `end` may add the time of a signal's flight."""
+    first, last = cause.window(harm)
+    last = last if end is None else min(end, last + FLIGHT_S)
+    return Budget(harm, items, max(begin, first), last, members, targets, across, needs_refusal)
 
 
 def items_in(duration_s: float, pause_s: float) -> int:
     return math.ceil(round(duration_s / pause_s, 3))
 
 
-def missed(hit: Hit, until: float) -> Budget:
+def missed(cause: Cause, hit: Hit, until: float) -> Budget:
     slots = items_in(until - hit.begin, INTERVAL_S)
-    return Budget(Harm.SLOT_MISSED, slots, hit.begin - INTERVAL_S, until, targets=hit.targets)
+    return grant(cause, Harm.SLOT_MISSED, slots, hit.begin - INTERVAL_S, until, targets=hit.targets)
 
 
-def death(hit: Hit, until: float, timeline: Timeline) -> list[Budget]:
+def open_traces(hit: Hit) -> Budget:
+    cause = hit.cause(table.SAMPLING)
+    return grant(cause, Harm.TRACE_INCOMPLETE, TRACES, hit.begin - FLIGHT_S, hit.begin + 1)
+
+
+def death(hit: Hit, timeline: Timeline) -> list[Budget]:
     """A member loses its last items, and repeats its last requests. Its targets wait until the others notice."""
     last, noticed = hit.begin - LAST_S, hit.begin + DETECTION_S
-    scrapes = items_in(until - last, INTERVAL_S)
+    dies = hit.cause(table.DEATH)
+    cause, until = dies, hit.begin + FLIGHT_S
+    if hit.kind in ("cut off", "split"):
+        cause, until = hit.cause(table.SPLIT), noticed
+    scrapes, spans = items_in(until - last, INTERVAL_S), items_in(until - last, SPAN_S)
     # A successor that is new has no list of the series yet.
     changes = timeline.during(
         last - INTERVAL_S, noticed, "starting", "leaving", "split", *FAILED, *UNABLE
@@ -141,31 +168,30 @@ def death(hit: Hit, until: float, timeline: Timeline) -> list[Budget]:
         and (other.begin >= last - INTERVAL_S or other.end <= noticed or other.kind in UNABLE)
         for other in changes
     )
-    marker = Budget(Harm.MARKER_LOST, 1, last, until, hit.members)
+    marker = grant(dies, Harm.MARKER_LOST, 1, end=until, members=hit.members)
     if has_new_successor:
-        marker = Budget(Harm.MARKER_LOST, 1, hit.begin, hit.begin + TAKEOVER_S, targets=hit.targets)
+        marker = grant(dies, Harm.MARKER_LOST, 1, hit.begin, targets=hit.targets)
     return [
-        missed(hit, noticed),
+        missed(dies, hit, noticed),
         *moving_traces(hit, timeline),
-        Budget(
-            Harm.SCRAPE_LOST, scrapes, last, until, hit.members, needs_refusal=hit.kind == "split"
-        ),
-        Budget(Harm.SCRAPED_TWICE, 1, last, until, hit.members),
-        Budget(Harm.SLOT_DOUBLED, 1, hit.begin - 1, until, hit.members),
-        marker,
-        Budget(
-            Harm.SPAN_DOUBLED,
-            items_in(until - last, SPAN_S),
+        grant(
+            cause,
+            Harm.SCRAPE_LOST,
+            scrapes,
             last,
             until,
-            hit.members,
-            across=hit.begin,
+            members=hit.members,
+            needs_refusal=hit.kind == "split",
         ),
+        grant(cause, Harm.SCRAPED_TWICE, 1, last, until, members=hit.members),
+        grant(cause, Harm.SLOT_DOUBLED, 1, hit.begin - 1, until, members=hit.members),
+        marker,
+        grant(cause, Harm.SPAN_DOUBLED, spans, last, until, members=hit.members, across=hit.begin),
         # One span of the trace has reached the member, and the other has not.
-        Budget(Harm.TRACE_INCOMPLETE, TRACES, hit.begin - FLIGHT_S, hit.begin + 1),
-        Budget(Harm.DELTA_LOST, items_in(LAST_S, DELTA_S), last, until),
-        Budget(Harm.DELTA_DOUBLED, 1, last, until),
-        Budget(Harm.COUNT_LOST, items_in(LAST_S, SPAN_S), last, until),
+        open_traces(hit),
+        grant(cause, Harm.DELTA_LOST, items_in(LAST_S, DELTA_S), last, until),
+        grant(cause, Harm.DELTA_DOUBLED, 1, last, until),
+        grant(cause, Harm.COUNT_LOST, items_in(LAST_S, SPAN_S), last, until),
     ]
 
 
@@ -176,19 +202,21 @@ def lost_volume(hit: Hit, timeline: Timeline) -> list[Budget]:
     ):
         return []
     begin, end = hit.begin - DECISION_WAIT_S - 1, hit.begin + FLIGHT_S
-    traces = TRACES
+    event, traces = table.SAMPLING, TRACES
     # A member that hears no other has no copy of the backlog that grows in an outage.
     for split in timeline.during(hit.begin, hit.begin, "split"):
         others = set(timeline.present(hit.begin)) - hit.members
         is_alone = all((name in split.members) != (hit.members <= split.members) for name in others)
         if is_alone and timeline.during(hit.begin - TAKEOVER_S, hit.begin, "endpoint away"):
             begin = split.begin - DECISION_WAIT_S - 1
-            traces = items_in(end - begin, TRACE_S)
+            event, traces = table.NO_COPY, items_in(end - begin, TRACE_S)
     # A member that is cut off gets no further spans, and can neither send nor copy those that it has.
     for cut in timeline.during(hit.begin, hit.begin, "cut off"):
         if cut.members == hit.members:
+            event = table.NO_COPY
             begin, end = cut.begin - DECISION_WAIT_S - 1, cut.begin + FLIGHT_S
-    return [Budget(harm, traces, begin, end) for harm in (Harm.SPAN_LOST, Harm.TRACE_INCOMPLETE)]
+    harms = (Harm.SPAN_LOST, Harm.TRACE_INCOMPLETE)
+    return [grant(hit.cause(event), harm, traces, begin, end) for harm in harms]
 
 
 def stranded_backlog(hit: Hit, timeline: Timeline) -> list[Budget]:
@@ -201,7 +229,15 @@ def stranded_backlog(hit: Hit, timeline: Timeline) -> list[Budget]:
         first, last = outage.begin - LAST_S, hit.begin + FLIGHT_S
         scrapes = items_in(last - first, INTERVAL_S)
         found.append(
-            Budget(Harm.SCRAPE_LOST, scrapes, first, last, hit.members, needs_refusal=True)
+            grant(
+                hit.cause(table.NO_COPY),
+                Harm.SCRAPE_LOST,
+                scrapes,
+                first,
+                last,
+                members=hit.members,
+                needs_refusal=True,
+            )
         )
     return found
 
@@ -210,11 +246,11 @@ def moving_traces(hit: Hit, timeline: Timeline) -> list[Budget]:
     """A member that fails while its traces move to a new one still has them when it is back."""
     starts = timeline.during(hit.begin - LAST_S, hit.begin, "starting")
     return [
-        Budget(
+        grant(
+            hit.cause(table.SAMPLING),
             Harm.SPAN_DOUBLED,
             2 * TRACES,
             start.begin - DECISION_WAIT_S,
-            hit.begin,
             across=hit.begin,
         )
         for start in starts[:1]
@@ -223,61 +259,56 @@ def moving_traces(hit: Hit, timeline: Timeline) -> list[Budget]:
 
 def comeback(hit: Hit) -> list[Budget]:
     """A member that is back may scrape once before it hears of the new owner. A scrape that is late has a timestamp of its own."""
-    harms = (Harm.SCRAPED_TWICE, Harm.SLOT_DOUBLED)
-    return [Budget(harm, 1, hit.end - 1, hit.end + DETECTION_S, hit.members) for harm in harms]
+    cause = hit.cause(table.SPLIT if hit.kind == "cut off" else table.DEATH)
+    return [
+        grant(cause, harm, 1, hit.end - 1, hit.end + DETECTION_S, members=hit.members)
+        for harm in (Harm.SCRAPED_TWICE, Harm.SLOT_DOUBLED)
+    ]
 
 
 def cut_off(hit: Hit, timeline: Timeline) -> list[Budget]:
     """A member cannot tell that it is cut off from the only other one, so both read the files."""
     both_read = rereading(hit, timeline) if len(timeline.present(hit.begin)) <= 1 else []
     # TCP still delivers the request that was under way. It doubles its pauses, so that takes at most as long as the fault.
-    latest = hit.end + (hit.end - hit.begin)
-    return [
-        *both_read,
-        Budget(
-            Harm.SPAN_DOUBLED,
-            items_in(LAST_S, SPAN_S),
-            hit.end,
-            latest,
-            hit.members,
-            across=hit.begin,
-        ),
-    ]
+    cause, spans = hit.cause(table.RETURN), items_in(LAST_S, SPAN_S)
+    resent = grant(cause, Harm.SPAN_DOUBLED, spans, hit.end, members=hit.members, across=hit.begin)
+    return [*both_read, resent]
 
 
 def rereading(hit: Hit, timeline: Timeline) -> list[Budget]:
     """Both sides read the files. When they meet, a file goes on from the position of either side."""
     met = hit.end + TAKEOVER_S
-    lines = items_in(met - hit.begin, LINE_S)
+    event, lines = table.SPLIT, items_in(met - hit.begin, LINE_S)
     present = timeline.present(hit.begin)
     larger_side = max(len(present & hit.members), len(present - hit.members))
     # A member may find no position if it starts meanwhile, or if all that have one are on the other side. It reads from the beginning.
     if timeline.during(hit.begin, hit.end, "starting") or larger_side >= POSITION_HOLDERS:
+        event = table.NO_POSITION
         lines = items_in(met - min(timeline.evidence.lines.values()), LINE_S)
-    found = [Budget(Harm.LINE_REREAD, lines, hit.begin, met)]
+    found = [grant(hit.cause(event), Harm.LINE_REREAD, lines, hit.begin)]
     # A second partition makes a third side.
     for other in timeline.during(hit.begin, hit.end, "split", "cut off"):
         if other.members != hit.members:
             first, last = max(hit.begin, other.begin), min(hit.end, other.end) + TAKEOVER_S
-            found.append(
-                Budget(Harm.LINE_REREAD_AGAIN, items_in(last - first, LINE_S), first, last)
-            )
+            lines = items_in(last - first, LINE_S)
+            found.append(grant(hit.cause(table.SPLIT), Harm.LINE_REREAD_AGAIN, lines, first, last))
     return found
 
 
 def both_sides(hit: Hit, timeline: Timeline) -> list[Budget]:
     """Each side scrapes all targets, adds up the deltas that it gets, and decides on the spans that it gets."""
-    begin, met = hit.begin, hit.end + DETECTION_S
+    cause, begin, met = hit.cause(table.SPLIT), hit.begin, hit.end + DETECTION_S
+    traces = items_in(met - begin, TRACE_S)
     slots, deltas = items_in(met - begin, INTERVAL_S), items_in(met - begin, DELTA_S)
     return [
         *rereading(hit, timeline),
-        Budget(Harm.SCRAPED_TWICE, slots, begin, met, hit.members),
-        Budget(Harm.SLOT_DOUBLED, slots, begin, met, hit.members),
-        Budget(Harm.DELTA_LOST, deltas, begin, met),
-        Budget(Harm.DELTA_DOUBLED, deltas, begin, met),
-        Budget(Harm.TRACE_INCOMPLETE, items_in(met - begin, TRACE_S), begin, met, hit.members),
+        grant(cause, Harm.SCRAPED_TWICE, slots, begin, met, members=hit.members),
+        grant(cause, Harm.SLOT_DOUBLED, slots, begin, met, members=hit.members),
+        grant(cause, Harm.DELTA_LOST, deltas, begin),
+        grant(cause, Harm.DELTA_DOUBLED, deltas, begin),
+        grant(cause, Harm.TRACE_INCOMPLETE, traces, begin, members=hit.members),
         # When the sides meet, each may leave a slot to the other.
-        Budget(Harm.SLOT_MISSED, 1, hit.end - INTERVAL_S, met),
+        grant(hit.cause(table.MEETING), Harm.SLOT_MISSED, 1),
         *adopted_backlog(hit, timeline),
         *overtaken_backlog(hit, timeline),
     ]
@@ -287,8 +318,8 @@ def overtaken_backlog(hit: Hit, timeline: Timeline) -> list[Budget]:
     """The scrapes that an outage keeps on either side have no copy on the other side, which may send newer ones first."""
     if not timeline.during(hit.begin - TAKEOVER_S, hit.end, "endpoint away"):
         return []
-    slots = items_in(hit.end - hit.begin, INTERVAL_S)
-    return [Budget(Harm.SCRAPE_LOST, slots, hit.begin, hit.end, needs_refusal=True)]
+    cause, slots = hit.cause(table.SPLIT), items_in(hit.end - hit.begin, INTERVAL_S)
+    return [grant(cause, Harm.SCRAPE_LOST, slots, hit.begin, hit.end, needs_refusal=True)]
 
 
 def adopted_backlog(hit: Hit, timeline: Timeline) -> list[Budget]:
@@ -298,7 +329,7 @@ def adopted_backlog(hit: Hit, timeline: Timeline) -> list[Budget]:
         first = outage.begin - DECISION_WAIT_S - LAST_S
         if outage.end < hit.end + DETECTION_S:
             spans = items_in(hit.begin - first, SPAN_S)
-            found.append(Budget(Harm.SPAN_DOUBLED, spans, first, hit.begin))
+            found.append(grant(hit.cause(table.SPLIT), Harm.SPAN_DOUBLED, spans, first, hit.begin))
     return found
 
 
@@ -307,16 +338,24 @@ def full_disk(hit: Hit, timeline: Timeline) -> list[Budget]:
     idle = timeline.during(hit.begin, hit.end, "nobody can work")
     idle_s = sum(min(hit.end, other.end) - max(hit.begin, other.begin) for other in idle)
     scrapes = items_in(len(attempts(hit, timeline)) * REFUSING_S + idle_s, INTERVAL_S)
+    cause = hit.cause(table.UNABLE_OWNER)
     return [
-        Budget(Harm.SCRAPE_LOST, scrapes, hit.begin, hit.end + 1, hit.members),
-        Budget(Harm.MARKER_LOST, 1, hit.begin, hit.end + 1, hit.members),
+        grant(cause, Harm.SCRAPE_LOST, scrapes, hit.begin, hit.end + 1, members=hit.members),
+        grant(cause, Harm.MARKER_LOST, 1, hit.begin, hit.end + 1, members=hit.members),
     ]
 
 
 def discarded_pages(hit: Hit, timeline: Timeline) -> list[Budget]:
     """A member that was cut off leaves the first slot after that to the others, and cannot know that none of them works."""
     return [
-        Budget(Harm.SCRAPE_LOST, 1, cut.end - FLIGHT_S, cut.end + INTERVAL_S, cut.members)
+        grant(
+            hit.cause(table.NOBODY_WORKS),
+            Harm.SCRAPE_LOST,
+            1,
+            cut.end - FLIGHT_S,
+            cut.end + INTERVAL_S,
+            members=cut.members,
+        )
         for cut in timeline.during(hit.begin, hit.end, "cut off")
         if hit.overlaps(cut.end, cut.end)
     ]
@@ -331,11 +370,14 @@ def attempts(hit: Hit, timeline: Timeline) -> list[float]:
 def unlisted(hit: Hit, timeline: Timeline) -> list[Budget]:
     """The others take the targets that a member's discovery drops. It ends their series only if it has no other member to ask."""
     dropped = dataclasses.replace(hit, begin=hit.begin + INTERVAL_S)
-    found = [missed(dropped, taken_over(hit, timeline))]
+    until = taken_over(hit, timeline)
+    event = table.OVERLAP if until > dropped.begin + UNLISTED_S else table.UNABLE_OWNER
+    found = [missed(hit.cause(event), dropped, until)]
     for alone in timeline.times_alone(*hit.members):
-        first, last = max(hit.begin, alone.begin), min(hit.end + INTERVAL_S, alone.end)
-        if first < last:
-            found.append(Budget(Harm.FALSE_MARKER, 1, first, last, hit.members))
+        if alone.begin < hit.end + INTERVAL_S and hit.begin < alone.end:
+            cause = hit.cause(table.LONE_OWNER)
+            last = min(alone.end, hit.end + INTERVAL_S)
+            found.append(grant(cause, Harm.FALSE_MARKER, 1, alone.begin, last, members=hit.members))
     return found
 
 
@@ -356,7 +398,7 @@ def repeated_pushes(evidence: Evidence) -> list[Budget]:
         Harm.DELTA_DOUBLED: [push for push, _ in evidence.deltas],
     }
     return [
-        Budget(harm, 1, push.at, push.at)
+        grant(Cause(table.NO_ANSWER, push.at, push.at), harm, 1, push.at, push.at)
         for harm in pushes
         for push in pushes[harm]
         if push.was_repeated

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from .evidence import INTERVAL_S, TARGETS, Event, Evidence
 from .limits import DETECTION_S, ISOLATION_S, TOLERATED_STALL_S
 from .schedule import NAMES
+from .table import Cause
 
 FAILED = ("killed", "stalled", "cut off")
 DOWN = ("killed", "stopped", "absent")
@@ -29,6 +30,10 @@ class Hit:
 
     def overlaps(self, begin: float, end: float) -> bool:
         return self.begin <= end and begin <= self.end
+
+    def cause(self, event: str) -> Cause:
+        """Returns this fault as an event of the table of budgets."""
+        return Cause(event, self.begin, self.end)
 
 
 class Timeline:

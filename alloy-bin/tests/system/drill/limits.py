@@ -1,10 +1,13 @@
 """The times from which the budgets follow. Those that the simulations have, too, are read from their table."""
 
+import functools
+
 from lib import ROOT
 
 TABLE = ROOT / "alloy-cluster/tests/promise/times.md"
 
 
+@functools.cache
 def of_table(name: str) -> float:
     """Returns a time of the table in seconds."""
     rows = [line.split(" | ") for line in TABLE.read_text().splitlines()]
