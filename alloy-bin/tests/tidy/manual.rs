@@ -14,10 +14,23 @@ const FOR_DEVELOPERS: &[&str] = &[
 ];
 
 #[test]
-fn the_page_on_losses_shows_the_times_that_the_simulations_check() {
+fn the_page_on_losses_shows_the_budgets_and_times_that_the_simulations_check() {
     let read = |path| std::fs::read_to_string(root().join(path)).expect("readable");
-    let table = read("alloy-cluster/tests/promise/times.md");
-    assert!(read("docs/concepts/what-can-be-lost.md").contains(&table));
+    let page = read("docs/concepts/what-can-be-lost.md");
+    let budgets = read("alloy-cluster/tests/promise/budgets.md");
+    for table in [&budgets, &read("alloy-cluster/tests/promise/times.md")] {
+        // The empty line shows that the page has no further rows.
+        let is_shown = format!("{page}\n").contains(&format!("\n\n{table}\n"));
+        assert!(is_shown, "the page lacks this table:\n{table}");
+    }
+    for row in budgets.lines().skip(2) {
+        let event = row.split(['|', ':']).nth(1).unwrap_or_default().trim();
+        let continues_above = event.is_empty() || event.starts_with('…');
+        assert!(
+            continues_above || page.contains(&format!("# {event}\n")),
+            "the page has no heading for {row}"
+        );
+    }
 }
 
 /// JSON and YAML are JSON and YAML, and what is to be depended on has this version.
