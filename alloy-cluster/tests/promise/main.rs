@@ -13,6 +13,7 @@
 //! | `announcements.rs` | the wait of a key that moves with a backlog |
 //! | `run.rs`, `observer.rs` | the work that each fault has hit |
 //! | `times.md`, `times.rs` | the times from which the budgets follow |
+//! | `budgets.md`, `budgets/table.rs` | the times within which each event may harm items |
 //! | `budgets.rs`, `freshness.rs`, `checker.rs` | the items that each fault may cost, the rule for delays, and the comparison with a run |
 //!
 //! `PROMISE_SEEDS=7,100..200` chooses other seeds, and `PROMISE_SCHEDULES` another file of schedules. With
