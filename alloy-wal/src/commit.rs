@@ -176,6 +176,7 @@ impl Log {
         state.staging.put_back(chunks);
         state.plan_anew(&self.options);
         state.stats.writes += u64::from(result.is_ok());
+        state.has_failed_write = result.is_err();
         result
     }
 

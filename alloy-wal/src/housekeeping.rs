@@ -6,10 +6,10 @@ use crate::commit::Baton;
 use crate::cursors::{CursorFile, Saved, durable_part, remove_notes};
 use crate::log::{Log, State};
 use crate::recovery::{SPARE_PREFIX, Spare};
-use crate::segment::{Segment, lock};
+use crate::segment::{HEADER_BLOCK, Segment, lock};
 use crate::storage::{Fill, SegmentFile};
 use crate::wakers;
-use crate::{Error, Options, Position, Result, Watermarks};
+use crate::{Error, Options, Policy, Position, Result, Watermarks};
 
 impl Log {
     /// Returns the options with which the log was opened, with the size of segments that it uses.
@@ -199,8 +199,15 @@ impl Log {
 
     /// Frees the files of segments that `append` had to drop. An error must not prevent writing, so
     /// it is ignored: the files are tried again later.
+    ///
+    /// Other files are left to the release that is under way, unless the write needs their space. Freeing waits for a
+    /// sync, and a write must not wait for a slow one.
     pub(crate) fn free_dropped(&self) {
-        if !self.lock().freed.is_empty() {
+        let state = self.lock();
+        let needs_space = self.options.policy != Policy::Refuse || state.plan.opens_segment();
+        let is_due = needs_space && !state.freed.is_empty();
+        drop(state);
+        if is_due {
             let _ = self.free_files();
         }
     }
@@ -291,6 +298,29 @@ impl Log {
             self.end_spare(spare);
             result?;
         }
+        self.test_spare()
+    }
+
+    /// After a failed write or sync, tests whether a spare takes data. That it exists proves nothing on a disk that is
+    /// read-only, broken, or full with a copy-on-write file system.
+    fn test_spare(&self) -> Result<()> {
+        let mut state = self.lock();
+        let has_failed = state.has_failed_write;
+        let Some(spare) = state.spares.pop_if(|_| has_failed) else {
+            return Ok(());
+        };
+        state.spares_coming += 1;
+        drop(state);
+        let block = [0; HEADER_BLOCK as usize];
+        let written = spare.file.write_at(&block, HEADER_BLOCK);
+        if let Err(error) = written.and_then(|()| spare.file.sync()) {
+            // A file is never synced again after a failure.
+            let _ = self.storage().remove(&spare.name);
+            self.end_spare(None);
+            return Err(Error::io("write to", &spare.name, error));
+        }
+        self.lock().has_failed_write = false;
+        self.end_spare(Some(spare));
         Ok(())
     }
 

@@ -92,6 +92,8 @@ pub(crate) struct State {
     /// True if the last write into the active segment failed. It may have left whole frames after
     /// the end of the segment.
     pub(crate) has_torn_write: bool,
+    /// True from a failed write or rewrite until the disk has taken data again.
+    pub(crate) has_failed_write: bool,
     /// True if there was no space for the last segment that was needed or prepared.
     pub(crate) lacks_space: bool,
     /// The end of the durable records: recovery begins to scan there.
@@ -229,6 +231,7 @@ impl Log {
             names_synced: 0,
             rewrite_due: false,
             has_torn_write: false,
+            has_failed_write: false,
             lacks_space: false,
             hint: found.end,
             cursor_bytes: found.cursor_file.bytes(),

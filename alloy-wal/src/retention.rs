@@ -31,6 +31,11 @@ impl Plan {
         }
     }
 
+    /// Returns true if the staged batches need a new segment.
+    pub(crate) fn opens_segment(self) -> bool {
+        self.segments > 0
+    }
+
     /// Returns the plan with one more batch, including its mark.
     pub(crate) fn add(self, batch_bytes: u64, options: &Options) -> Plan {
         if self.offset + batch_bytes <= options.segment_bytes {

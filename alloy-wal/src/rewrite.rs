@@ -28,6 +28,7 @@ impl Log {
             return Ok(());
         }
         self.rewrite().map_err(|error| {
+            self.lock().has_failed_write = true;
             if error.is_directory_lost() {
                 self.fail(error)
             } else {

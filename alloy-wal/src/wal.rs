@@ -311,7 +311,7 @@ pub trait Wal: Send + Sync + 'static {
     fn release(&self, now_ms: u64) -> Result<Watermarks>;
 
     /// Prepares spare segments in advance. Call it now and then from a thread that may wait for the
-    /// disk.
+    /// disk. After a failed write, [`Log`](crate::Log) also tests a spare, so `Ok` means that the disk takes data again.
     fn prepare(&self) -> Result<()>;
 
     /// Returns counters and gauges.

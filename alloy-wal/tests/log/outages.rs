@@ -292,3 +292,51 @@ fn an_error_says_whether_space_is_the_reason() {
         assert_eq!(error.is_full(), is_full, "{kind:?}");
     }
 }
+
+#[test]
+fn after_a_failed_write_a_spare_counts_as_prepared_only_if_it_takes_data() {
+    for kind in [ErrorKind::StorageFull, ErrorKind::ReadOnlyFilesystem] {
+        let storage = FaultyStorage::new(1);
+        let log = Log::open_on(Arc::new(storage.clone()), small_options()).expect("opened");
+        append(&log, 1).expect("staged");
+        log.sync().expect("the disk works");
+        log.prepare().expect("the disk works");
+        let calls = storage.calls();
+        log.prepare().expect("the spare is there");
+        assert_eq!(storage.calls(), calls, "a working disk is not tested");
+
+        storage.fail_operation(Operation::Write, kind, u64::MAX);
+        append(&log, 1).expect("staged");
+        log.write().expect_err("the disk takes no data");
+        log.withdraw_staged().expect("withdrawn");
+        for _ in 0..3 {
+            log.prepare().expect_err("the disk still takes no data");
+        }
+
+        storage.heal();
+        log.prepare().expect("the disk works again");
+        append(&log, 1).expect("staged");
+        assert_eq!(log.sync().expect("written").durable, 2, "{kind}");
+    }
+}
+
+#[test]
+fn a_write_does_not_wait_for_the_release_of_a_delivered_segment() {
+    let mut run = Run::small(1);
+    assert!(run.open());
+    let log = run.log();
+    while log.stats().segments < 2 {
+        append(&log, 1).expect("staged");
+        log.sync().expect("the disk works");
+    }
+    acknowledge_all(&run);
+    // The failure leaves the release where a slow disk would hold it up.
+    run.storage
+        .fail_operation(Operation::Name, ErrorKind::Other, u64::MAX);
+    log.release(0).expect_err("the file cannot be freed");
+
+    let calls = run.storage.calls();
+    append(&log, 1).expect("staged");
+    log.write().expect("written");
+    assert_eq!(run.storage.calls(), calls + 1, "one write, and no sync");
+}

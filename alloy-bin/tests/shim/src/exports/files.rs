@@ -99,7 +99,8 @@ fn admit_write(fd: c_int, offset: Option<u64>, bytes: usize) -> bool {
 
 fn is_segment(fd: c_int) -> bool {
     let path = std::fs::read_link(format!("/proc/self/fd/{fd}")).unwrap_or_default();
-    path.extension().is_some_and(|extension| extension == "wal")
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    name.ends_with(".wal") || name.starts_with("spare-")
 }
 
 #[unsafe(no_mangle)]

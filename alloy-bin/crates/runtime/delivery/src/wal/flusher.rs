@@ -218,7 +218,7 @@ fn write(log: &Log) -> alloy_wal::Result<()> {
 /// Saves the cursor, frees delivered segments, writes records that found no room before, and
 /// prepares the next segment. `is_well` means that the disk can be written. In that case a spare
 /// segment only saves time, so a full disk is no error: the log continues in the space that it has.
-/// Otherwise the outage ends when a record after `written_before` is written, or when a segment can be prepared,
+/// Otherwise the outage ends when a record after `written_before` is written, or when a spare segment takes data,
 /// because nothing may be staged.
 ///
 /// The next segment is prepared when the last one is half full. Until then a delivered segment usually
