@@ -139,25 +139,11 @@ impl Delivery {
                     failures += u32::from(failure.may_be_size());
                     self.back_off(tries, &failure);
                 }
-                Sent::Refused(refused) if self.is_late_as_a_whole(lane, &refused) => {
-                    self.give_up(&batch, &refused).await;
-                    self.all_done(&batch);
-                    return Ok(());
-                }
                 answer => break Some(answer),
             }
         };
         // The box keeps the future of a lane small.
         Box::pin(Search::run(self, lane, tries, batch, answer, failures)).await
-    }
-
-    /// Returns true if a search would find no valid sample, because all are behind their high-water marks, and the endpoint
-    /// takes no late ones. One with an out-of-order window names their age instead, and may take younger ones.
-    pub(crate) fn is_late_as_a_whole(&self, lane: &Lane, refused: &Refused) -> bool {
-        lane.is_late
-            && self.protocol == Protocol::RemoteWrite
-            && refused.reason == Rejection::OutOfOrder
-            && !refused.is_about_age()
     }
 
     /// Sets the wait before the next try, and logs the failure from time to time.

@@ -275,9 +275,10 @@ impl<'a> Search<'a> {
 
     async fn handle_refused(&mut self, part: Part, refused: &Refused) -> Result<(), Closing> {
         let is_too_large = refused.reason == Rejection::TooLarge && part.ids.len() > 1;
-        if self.delivery.is_late_as_a_whole(self.lane, refused) {
-            self.give_up(&part.ids, refused).await;
-            // The other parts go back to the lane, which sends them together.
+        let late_scrapes = self.scrapes_behind_marks(&part.ids, refused);
+        if !late_scrapes.is_empty() {
+            self.give_up(&late_scrapes, refused).await;
+            // The other items go back to the lane, which sends them together.
             self.parts.clear();
         } else if part.is_known() && self.may_have_other_slots(&part, refused) {
             let halves = self.divide_by(&part.ids, |item| item.time_ms as u64, 2);

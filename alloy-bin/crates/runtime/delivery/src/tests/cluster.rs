@@ -85,9 +85,13 @@ async fn member_that_joins(
 impl Member {
     /// Accepts records that are later than all records so far.
     async fn accept(&self, lane: u64, numbers: std::ops::Range<i64>) {
+        self.accept_metric("test", lane, numbers).await;
+    }
+
+    async fn accept_metric(&self, metric: &str, lane: u64, numbers: std::ops::Range<i64>) {
         // Stamps are in milliseconds.
         tokio::time::sleep(Duration::from_millis(2)).await;
-        let pieces: Vec<Piece> = numbers.map(|number| record("test", lane, number)).collect();
+        let pieces: Vec<Piece> = numbers.map(|number| record(metric, lane, number)).collect();
         self.outbox.accept(&pieces).await.unwrap();
     }
 
@@ -516,7 +520,7 @@ async fn a_small_copy_grows_with_large_records() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn duplicates_cost_no_request_and_late_records_are_not_searched() {
+async fn duplicates_cost_no_request_and_late_scrapes_are_not_searched() {
     for takes_late_data in [false, true] {
         let mut world = World::new().await;
         world.policy = Policy::default().with_series();
@@ -525,10 +529,10 @@ async fn duplicates_cost_no_request_and_late_records_are_not_searched() {
         let one = member(&world, "one", None, DEFAULT).await;
         let two = member(&world, "two", Some(&one), DEFAULT).await;
         // The second member has the same slots and earlier ones, and sends nothing until the first has delivered.
-        two.accept(shared_lane(1), 1..601).await;
+        two.accept_metric("up", shared_lane(1), 1..601).await;
         two.destination().set_backlog(Default::default());
         let _first = send(&one.outbox);
-        one.accept(shared_lane(1), 301..601).await;
+        one.accept_metric("up", shared_lane(1), 301..601).await;
         store.has(300).await;
         store.refuse(|_| Some((503, "")));
         let _second = send(&two.outbox);
@@ -556,6 +560,38 @@ async fn duplicates_cost_no_request_and_late_records_are_not_searched() {
             store.requests() - before
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pushed_series_are_delivered_behind_the_mark_that_other_series_have_raised() {
+    let mut world = World::new().await;
+    world.policy = Policy::default().with_series();
+    let store = store::Store::of(&mut world).await;
+    let one = member(&world, "one", None, DEFAULT).await;
+    let two = member(&world, "two", Some(&one), DEFAULT).await;
+    // The request has a late scrape, and span metrics that only the second member writes.
+    two.accept_metric("up", shared_lane(1), 1..4).await;
+    two.accept_metric("calls_of_two", shared_lane(2), 1..6)
+        .await;
+    two.destination().set_backlog(Default::default());
+    let _first = send(&one.outbox);
+    one.accept_metric("up", shared_lane(1), 10..11).await;
+    one.accept_metric("calls_of_one", shared_lane(2), 10..11)
+        .await;
+    store.has(2).await;
+    store.refuse(|_| Some((503, "")));
+    let _second = send(&two.outbox);
+    eventually("the records are late", async || {
+        let is_holding = two.destination().dispatcher().is_holding(LogName::Own);
+        is_holding.then_some(())
+    })
+    .await;
+    store.refuse(|sample| (sample.metric == "up").then_some((400, "out of order sample")));
+    two.has_status("all is settled", |status| status.backlog_records == 0)
+        .await;
+    let metrics = two.outbox.figures();
+    let counts = [&metrics.sent_items, &metrics.rejected_items].map(count);
+    assert_eq!(counts, [5, 3]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

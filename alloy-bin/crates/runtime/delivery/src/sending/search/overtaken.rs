@@ -20,6 +20,27 @@ const DURATION: &str = "scrape_duration_seconds";
 const TARGETS_MAX: usize = 16_384;
 
 impl Search<'_> {
+    /// Returns the samples that need no search: those of scrapes behind their targets' high-water marks, if the endpoint
+    /// takes no late ones. One with an out-of-order window names their age instead, and may take younger ones.
+    ///
+    /// A mark says nothing certain about pushed samples, because each message of a resource can have other series.
+    pub(super) fn scrapes_behind_marks(&self, ids: &[usize], refused: &Refused) -> Vec<usize> {
+        let are_late = self.lane.is_late
+            && self.delivery.protocol == Protocol::RemoteWrite
+            && refused.reason == Rejection::OutOfOrder
+            && !refused.is_about_age();
+        if !are_late {
+            return Vec::new();
+        }
+        let all = &self.items.all;
+        let own_series = ["up", DURATION].map(SeriesKey::hash_metric);
+        let reports = all.iter().filter(|item| own_series.contains(&item.kind));
+        let targets: HashSet<u64> = reports.map(|item| item.source).collect();
+        let mut scrapes = ids.to_vec();
+        scrapes.retain(|id| targets.contains(&all[*id].source));
+        scrapes
+    }
+
     pub(super) fn may_be_overtaken(&self, ids: &[usize], refused: &Refused) -> bool {
         let target = self.items.all[ids[0]].source;
         self.delivery.protocol == Protocol::RemoteWrite
@@ -149,6 +170,7 @@ impl Search<'_> {
         let count = match up {
             Some(_) if is_after_late_one => 0,
             Some(_) => PROBES_BESIDE_UP,
+            None if is_after_late_one && self.lane.is_late => PROBES_BESIDE_UP,
             None => PROBES_WITHOUT_UP,
         };
         let spread = ids
