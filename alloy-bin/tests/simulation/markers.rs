@@ -86,8 +86,7 @@ fn check_generations(evidence: &Evidence, key: Key, verdict: &mut Verdict) {
             continue;
         }
         let is_lost = !marked.contains(&ended);
-        let has_gap = next.item.number > last.item.number + 1;
-        let is_excused = has_gap || is_disturbed(run, key, last.step.at, next.step.at);
+        let is_excused = is_disturbed(run, key, last.step.at, next.step.at);
         verdict
             .totals
             .add("series without a marker", is_lost.into(), is_excused.into());
@@ -106,7 +105,8 @@ fn is_disturbed(run: &Run, key: Key, from: Ms, until: Ms) -> bool {
         let is_near = hit.fault.at <= until + LAST_MS && from <= hit.fault.end() + TAKEOVER_MS;
         let is_involved =
             hit.keys.contains(&key) || hit.fault.kind.is_partition() || hit.overlaps(run);
-        is_near && is_involved && (hit.is_failure() || hit.fault.kind == Kind::Unlisted)
+        let is_unlisted = hit.fault.kind == Kind::Unlisted && hit.overlaps(run);
+        is_near && is_involved && (hit.is_failure() || is_unlisted)
     })
 }
 

@@ -82,7 +82,7 @@ impl KnownSeries {
     /// data has `bytes_max` bytes or more.
     pub(super) fn hand_over(&self, bytes_max: usize) -> Option<Vec<u8>> {
         if let Some(inherited) = &self.inherited {
-            return Some(inherited.to_vec());
+            return (inherited.len() < bytes_max).then(|| inherited.to_vec());
         }
         let mut page = Vec::new();
         self.groups

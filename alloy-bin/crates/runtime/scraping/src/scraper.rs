@@ -341,13 +341,11 @@ impl Scraper {
             .filter(|slot_ms| crate::now_ms() - slot_ms < absence_ms)
     }
 
-    /// Returns the state with which a target starts. After a failure of its owner, the series come from their copy.
+    /// Returns the state with which a target starts. The series come from their copy if the owner has failed, or if its
+    /// discovery has dropped the target.
     fn inherit(&self, key: u64, state: Option<Bytes>, origin: Origin) -> Before {
         let mut before = state.map(decode).unwrap_or_default();
         let copy = self.take_copy(key);
-        if origin == Origin::Handed {
-            return before;
-        }
         if let (Series::Unknown, Some(copy)) = (&before.series, copy) {
             before.series = Series::Handed(copy);
         }
@@ -510,12 +508,16 @@ impl Scraper {
         {
             self.last_slots().insert(key, slot_ms);
         }
-        let Some((slot_ms, ended)) = ended.and_then(|ended| Some((ended.last_slot_ms?, ended)))
-        else {
+        let Some(ended) = ended else {
             return self.shard.stopped(key, None);
         };
-        let series = ended.series();
         let moves = self.sharing == Sharing::Clustered && self.is_listed(key);
+        let Some(slot_ms) = ended.last_slot_ms else {
+            // The first slot of a new target may pass during the move, and the next owner then catches up on it.
+            let state = moves.then(|| encode(ended.slot_before_ms, &[]));
+            return self.shard.stopped(key, state);
+        };
+        let series = ended.series();
         if series.is_none()
             && moves
             && let Some(series) = ended.long_series()

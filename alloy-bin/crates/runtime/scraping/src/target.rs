@@ -108,6 +108,8 @@ impl std::fmt::Debug for Left {
 pub struct Ended {
     /// The last slot that was taken.
     pub last_slot_ms: Option<i64>,
+    /// The last slot before the run began. If none was taken, those after it are due.
+    pub(crate) slot_before_ms: i64,
     /// The time of the end, between that slot and the next.
     ended_ms: i64,
     /// True if the staleness markers have been sent.
@@ -246,7 +248,9 @@ pub(crate) fn live_with<F: Future<Output = ()> + Send>(
         shared,
         ..TargetScraper::new(spec, settings, fetcher, receivers, metrics)
     };
-    let mut schedule = Schedule::new(slots, done_ms, Clocks::read());
+    let began = Clocks::read();
+    let slot_before_ms = slots.last(began.wall_ms);
+    let mut schedule = Schedule::new(slots, done_ms, began);
     let mut last_slot_ms = done_ms;
     let mut last_time_ms = done_ms;
     let mut earliest_ms = done_ms.map_or(i64::MIN, |done_ms| slots.after(done_ms));
@@ -324,6 +328,7 @@ pub(crate) fn live_with<F: Future<Output = ()> + Send>(
         }
         Ended {
             last_slot_ms,
+            slot_before_ms,
             ended_ms,
             has_markers: false,
             scraper,

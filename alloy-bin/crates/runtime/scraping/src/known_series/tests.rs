@@ -234,6 +234,10 @@ fn a_long_page_is_handed_over_in_the_shorter_form() {
         handed_page::unpack(&long, unpack).unwrap()
     );
     assert_eq!(target.series.hand_over(100), None);
+    // The limit also holds for a target that moves on before its next scrape.
+    let inherited = KnownSeries::inherit(&long);
+    assert_eq!(inherited.hand_over(100), None);
+    assert_eq!(inherited.hand_over(1 << 20), Some(long));
 }
 
 #[test]
