@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use crate::evidence::{Evidence, Scrape, Stream};
-use crate::promise::history::{Ms, SLOT_MS};
+use crate::promise::history::{Item, Ms, SLOT_MS};
 use crate::promise::run::{Run, Wait};
 use crate::promise::times::TAKEOVER_MS;
 
@@ -45,11 +45,13 @@ fn covered_slots(evidence: &Evidence, stream: Stream) -> Vec<Wait> {
     {
         let key = scrape.item.key;
         if let Some((number, before_ms)) = last.insert(key, (scrape.item.number, *time_ms))
-            && number + 2 == scrape.item.number
             && time_ms - before_ms <= SLOT_MS as i64
         {
-            let at = scrape.item.due() - SLOT_MS;
-            covered.push(Wait { key, at });
+            let between = (number + 1..scrape.item.number).map(|number| Item { key, number });
+            covered.extend(between.map(|item| Wait {
+                key,
+                at: item.due(),
+            }));
         }
     }
     covered

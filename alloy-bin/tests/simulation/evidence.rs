@@ -6,7 +6,7 @@ use alloy_cluster::Key;
 
 use crate::clients::{DELTAS, SERIES_DELTAS, delta_value, push_time};
 use crate::configuration::Workload;
-use crate::promise::history::{Item, Process, Step};
+use crate::promise::history::{Item, Ms, Process, Step};
 use crate::promise::run::Run;
 use crate::promise::schedule::SOURCES_END;
 use crate::store::Sample;
@@ -34,6 +34,8 @@ pub(crate) struct Evidence {
     pub(crate) stored: Vec<(Step, Sample)>,
     /// The samples of the requests that the first endpoint has refused.
     pub(crate) refused: Vec<(Step, Sample)>,
+    /// The senders and times of those requests that arrived after their sender had closed the connection.
+    pub(crate) unheard_refusals: BTreeSet<(Process, Ms)>,
     /// The last losses that each process has reported.
     pub(crate) reports: BTreeMap<Process, Losses>,
     /// The lines that were written too late to be delivered for sure.

@@ -96,20 +96,23 @@ impl World {
             return self.deliver(host, flight.packets.into());
         }
         let sender = flight.sender.expect("a flight has an agent at one end");
+        let last = flight.packets.back();
+        let is_given_up = last.is_some_and(|last| last.kind == PacketKind::Fin);
         // A scrape that the agent has given up is none.
-        if to == SOURCES
-            && flight
-                .packets
-                .back()
-                .is_some_and(|last| last.kind == PacketKind::Fin)
-        {
+        if to == SOURCES && is_given_up {
             return;
         }
+        let refused_before = self.evidence.refused.len();
         for packet in flight.packets {
             match to {
                 CLIENTS => self.handle_client_packet(sender.1, packet),
                 _ => self.handle_server_packet(sender, packet),
             }
+        }
+        if is_given_up {
+            let refused = &self.evidence.refused[refused_before..];
+            let steps = refused.iter().map(|(step, _)| (step.by, step.at));
+            self.evidence.unheard_refusals.extend(steps);
         }
     }
 
