@@ -192,7 +192,7 @@ def test() -> None:
         "agent", converted() + OTLP, environment=ENVIRONMENT | dict.fromkeys(METADATA, "")
     )
     start(agent)
-    said = run("sh", "-c", f"{OPTIONS.alloy} validate agent.alloy 2>&1")
+    said = run("sh", "-c", f"{OPTIONS.alloy} validate --differences agent.alloy 2>&1")
     if not all(name in said for name in [*METADATA, "AWS_EC2_METADATA_SERVICE_ENDPOINT"]):
         fail(f"validate does not name the variables: {said}")
     expect("one", set(ENDPOINTS) - {"managed", "machine"})
