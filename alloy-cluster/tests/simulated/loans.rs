@@ -1,260 +1,138 @@
 //! Loans: a key that its owner cannot work on is lent to another node and comes back later. Two
 //! nodes never act on it together, and no state is lost.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use alloy_cluster::{
-    Activity, Event, Handover, HandoverOptions, Key, Member, Node, NodeName, Phase, Rank,
-    Rendezvous, Sharder, View,
-};
-use bytes::Bytes;
+use alloy_cluster::testing::{Network, NetworkOptions};
+use alloy_cluster::{Activity, Key, NodeName, Origin, Rank, Rendezvous, Sharder};
 
-const KEY: Key = 7;
+const KEY: Key = 0;
 
-/// Nodes whose messages arrive at once and in order. The state of the key is the number of its
-/// starts.
-struct World {
-    nodes: BTreeMap<NodeName, Handover>,
-    names: Vec<NodeName>,
-    epoch: u64,
-    now: Instant,
-    /// The nodes that act on the key, with their counts.
-    acting: BTreeMap<NodeName, u8>,
+/// Returns a cluster with one key, and its nodes in the order of their rank. The first one owns the key.
+fn cluster<const COUNT: usize>() -> (Network, [String; COUNT]) {
+    let mut network = Network::new(NetworkOptions::healthy(1), 1);
+    (0..COUNT).for_each(|index| network.start(&format!("node-{index}")));
+    network.run_until("settled", Duration::from_secs(30), |network| {
+        network.agrees() && network.is_settled()
+    });
+    settle(&mut network);
+    let view = network.view("node-0");
+    let mut rank = Rank::new();
+    Rendezvous.rank(KEY, view, COUNT, &mut rank);
+    let names = std::array::from_fn(|place| view.members()[rank[place]].node.name.to_string());
+    (network, names)
 }
 
-impl World {
-    /// Creates a world in which node 0 owns the key, node 1 is the next in rank, and so on.
-    fn new(count: usize) -> World {
-        let mut world = World {
-            nodes: BTreeMap::new(),
-            names: Vec::new(),
-            epoch: 0,
-            now: Instant::now(),
-            acting: BTreeMap::new(),
-        };
-        let names: Vec<NodeName> = (0..count)
-            .map(|index| format!("node-{index}").as_str().into())
-            .collect();
-        let view = world.view(&names);
-        let mut rank = Rank::new();
-        Rendezvous.rank(KEY, &view, count, &mut rank);
-        world.names = rank
-            .into_iter()
-            .map(|index| view.members()[index].node.name.clone())
-            .collect();
-        for name in names {
-            let mut node = Handover::new(
-                name.clone(),
-                HandoverOptions::default(),
-                Arc::new(Rendezvous),
-            );
-            node.set_keys(world.now, [KEY]);
-            world.nodes.insert(name, node);
-        }
-        let all: Vec<usize> = (0..count).collect();
-        world.see(&all);
-        assert_eq!(world.actor(), Some((0, 1)));
-        world
-    }
+fn settle(network: &mut Network) {
+    network.run_for(Duration::from_secs(5), |network| {
+        let actors = network.actors();
+        assert!(actors.values().all(|names| names.len() <= 1), "{actors:?}");
+    });
+}
 
-    fn view(&mut self, names: &[NodeName]) -> Arc<View> {
-        self.epoch += 1;
-        let member = |name: &NodeName| {
-            let node = Node {
-                name: name.clone(),
-                address: ([10, 0, 0, 1], 1).into(),
-                incarnation: 1,
-            };
-            Member {
-                phase: Phase::Active,
-                ..Member::new(node)
-            }
-        };
-        Arc::new(View::new(self.epoch, names.iter().map(member).collect()))
-    }
+/// Reports that a node cannot work on the key, and returns the node that it asks.
+fn cannot(network: &mut Network, name: &str, attempt: usize) -> Option<String> {
+    let asked = network.with_handover(name, |handover, now| handover.cannot(now, KEY, attempt));
+    settle(network);
+    asked.map(|name| name.to_string())
+}
 
-    /// Sets the living nodes. All others are dead from now on.
-    fn see(&mut self, places: &[usize]) {
-        let names: Vec<NodeName> = places
-            .iter()
-            .map(|place| self.names[*place].clone())
-            .collect();
-        let view = self.view(&names);
-        self.nodes.retain(|name, _| names.contains(name));
-        self.acting.retain(|name, _| names.contains(name));
-        let now = self.now;
-        self.nodes
-            .values_mut()
-            .for_each(|node| node.set_view(now, view.clone()));
-        self.settle();
-    }
+fn can(network: &mut Network, name: &str) -> bool {
+    let is_moved = network.with_handover(name, |handover, now| handover.can(now, KEY));
+    settle(network);
+    is_moved
+}
 
-    fn node(&mut self, place: usize) -> &mut Handover {
-        self.nodes.get_mut(&self.names[place]).expect("it lives")
-    }
+fn is_asked(network: &mut Network, name: &str) -> bool {
+    network.with_handover(name, |handover, _| handover.poll_asked()) == Some(KEY)
+}
 
-    fn cannot(&mut self, place: usize, attempt: usize) -> Option<usize> {
-        let now = self.now;
-        let to = self.node(place).cannot(now, KEY, attempt);
-        self.settle();
-        to.map(|to| {
-            self.names
-                .iter()
-                .position(|name| *name == to)
-                .expect("it is a member")
-        })
-    }
+fn actor(network: &Network) -> String {
+    network.actors()[&KEY][0].to_string()
+}
 
-    fn can(&mut self, place: usize) -> bool {
-        let now = self.now;
-        let is_moved = self.node(place).can(now, KEY);
-        self.settle();
-        is_moved
-    }
-
-    fn is_asked(&mut self, place: usize) -> bool {
-        self.node(place).poll_asked() == Some(KEY)
-    }
-
-    /// Returns the node that acts on the key, and the number of starts.
-    fn actor(&self) -> Option<(usize, u8)> {
-        let (name, count) = self.acting.first_key_value()?;
-        Some((self.names.iter().position(|other| other == name)?, *count))
-    }
-
-    /// Delivers all messages and events during five seconds of virtual time.
-    fn settle(&mut self) {
-        for _ in 0..50 {
-            self.now += Duration::from_millis(100);
-            let now = self.now;
-            self.nodes
-                .values_mut()
-                .for_each(|node| node.handle_timeout(now));
-            while self.step() {
-                assert!(self.acting.len() <= 1, "two act: {:?}", self.acting);
-            }
-        }
-    }
-
-    fn step(&mut self) -> bool {
-        let now = self.now;
-        let mut messages = Vec::new();
-        let mut is_busy = false;
-        for (name, node) in &mut self.nodes {
-            while let Some(event) = node.poll_event() {
-                is_busy = true;
-                match event {
-                    Event::Start { state, .. } => {
-                        let count = state.map_or(0, |state| state[0]) + 1;
-                        self.acting.insert(name.clone(), count);
-                        node.update_state(now, KEY, Bytes::copy_from_slice(&[count]));
-                    }
-                    Event::Stop { .. } => {
-                        let count = self.acting.remove(name).expect("who stops has acted");
-                        node.handle_stopped(now, KEY, Some(Bytes::copy_from_slice(&[count])));
-                    }
-                }
-            }
-            while let Some((to, message)) = node.poll_message() {
-                messages.push((name.clone(), to, message));
-            }
-        }
-        for (from, to, message) in messages {
-            is_busy = true;
-            if let Some(node) = self.nodes.get_mut(&to) {
-                node.handle_message(now, &from, &message);
-            }
-        }
-        is_busy
-    }
+#[track_caller]
+fn assert_handed(network: &Network, from: &str, to: &str) {
+    assert_eq!(actor(network), to);
+    let start = network.started().last().expect("the key has started");
+    assert_eq!(start.origin, Origin::Handed { from: from.into() });
+    assert!(start.count > 0, "the state is lost");
 }
 
 #[test]
 fn a_key_is_lent_with_its_state_and_taken_back_with_it() {
-    let mut world = World::new(3);
-    assert_eq!(world.cannot(0, 0), Some(1));
-    assert_eq!(
-        world.actor(),
-        Some((0, 1)),
-        "nothing moves before the other has tried"
-    );
-    assert!(world.is_asked(1) && !world.is_asked(2));
-    assert!(world.can(1));
-    assert_eq!(world.actor(), Some((1, 2)));
-    assert_eq!(world.node(0).lent().collect::<Vec<_>>(), [KEY]);
-    let status = world.node(1).status(KEY).expect("it is known");
-    assert_eq!(
-        (status.activity, status.stands_in_for),
-        (Activity::Acting, Some(world.names[0].clone()))
-    );
-    let (now, stats) = (world.now, world.nodes.values());
-    assert_eq!(
-        stats
-            .map(|node| (node.stats(now).lent, node.stats(now).borrowed))
-            .fold((0, 0), |a, b| (a.0 + b.0, a.1 + b.1)),
-        (1, 1)
-    );
+    let (mut network, [owner, second, third]) = cluster();
+    assert_eq!(cannot(&mut network, &owner, 0), Some(second.clone()));
+    assert_eq!(actor(&network), owner, "the other has not tried yet");
+    assert!(is_asked(&mut network, &second) && !is_asked(&mut network, &third));
+    assert!(can(&mut network, &second));
+    assert_handed(&network, &owner, &second);
+    assert_eq!(Vec::from_iter(network.handover(&owner).lent()), [KEY]);
+    let status = network.handover(&second).status(KEY).expect("it is known");
+    assert_eq!(status.activity, Activity::Acting);
+    assert_eq!(status.stands_in_for, Some(NodeName::from(owner.as_str())));
+    let stats = [&owner, &second, &third].map(|name| network.handover(name).stats(network.now()));
+    let loans = stats.map(|stats| (stats.lent, stats.borrowed));
+    assert_eq!(loans, [(1, 0), (0, 1), (0, 0)]);
 
-    assert!(world.can(0));
-    assert_eq!(world.actor(), Some((0, 3)));
-    assert_eq!(world.node(0).lent().count(), 0);
-    assert!(!world.can(1), "it was asked once");
+    assert!(can(&mut network, &owner));
+    assert_handed(&network, &second, &owner);
+    assert_eq!(network.handover(&owner).lent().count(), 0);
+    assert!(!can(&mut network, &second), "it was asked once");
 }
 
 #[test]
 fn a_key_that_nobody_can_work_on_stays_and_each_is_asked_in_turn() {
-    let mut world = World::new(3);
-    for (attempt, asked) in [(0, 1), (1, 2), (2, 1)] {
-        assert_eq!(world.cannot(0, attempt), Some(asked));
-        assert!(world.is_asked(asked));
+    let (mut network, [owner, second, third]) = cluster();
+    let starts = network.started().len();
+    for (attempt, asked) in [&second, &third, &second].into_iter().enumerate() {
+        assert_eq!(cannot(&mut network, &owner, attempt).as_ref(), Some(asked));
+        assert!(is_asked(&mut network, asked));
     }
-    assert_eq!(world.actor(), Some((0, 1)));
     // Only the last node that was asked may take the key. The answer of an earlier one comes too
     // late.
-    assert!(world.can(2));
-    assert_eq!(world.actor(), Some((0, 1)));
+    assert!(can(&mut network, &third));
+    assert_eq!((actor(&network), network.started().len()), (owner, starts));
 }
 
 #[test]
-fn who_has_borrowed_gives_back_what_it_cannot_work_on_either() {
-    let mut world = World::new(3);
-    world.cannot(0, 1);
-    assert!(world.can(2));
-    assert_eq!(world.actor(), Some((2, 2)));
-    assert_eq!(world.cannot(2, 0), None);
-    assert_eq!(world.actor(), Some((0, 3)));
+fn a_borrower_gives_back_a_key_that_it_cannot_work_on_either() {
+    let (mut network, [owner, _, third]) = cluster();
+    cannot(&mut network, &owner, 1);
+    assert!(can(&mut network, &third));
+    assert_handed(&network, &owner, &third);
+    assert_eq!(cannot(&mut network, &third, 0), None);
+    assert_handed(&network, &third, &owner);
 }
 
 #[test]
-fn a_loan_ends_with_either_of_the_two() {
-    let mut world = World::new(3);
-    world.cannot(0, 0);
-    world.can(1);
-    world.see(&[0, 2]);
-    assert_eq!(
-        world.actor(),
-        Some((0, 3)),
-        "the owner has the copy of who stood in"
-    );
+fn the_owner_goes_on_with_the_copy_of_a_borrower_that_dies() {
+    let (mut network, [owner, second, _]) = cluster();
+    cannot(&mut network, &owner, 0);
+    can(&mut network, &second);
+    let lent_at = network.started().last().expect("it has started").count;
+    network.crash(&second);
+    settle(&mut network);
+    assert_eq!(actor(&network), owner);
+    assert!(network.started().last().expect("it has started").count > lent_at);
+}
 
-    let mut world = World::new(3);
-    world.cannot(0, 0);
-    world.can(1);
-    world.see(&[1, 2]);
-    assert_eq!(
-        world.actor(),
-        Some((1, 2)),
-        "the next in rank owns it now, and goes on"
-    );
-    let status = world.node(1).status(KEY).expect("it is known");
+#[test]
+fn a_borrower_that_is_next_in_rank_goes_on_as_the_owner() {
+    let (mut network, [owner, second, _]) = cluster();
+    cannot(&mut network, &owner, 0);
+    can(&mut network, &second);
+    let starts = network.started().len();
+    network.crash(&owner);
+    settle(&mut network);
+    let status = network.handover(&second).status(KEY).expect("it is known");
     assert_eq!(status.stands_in_for, None);
+    assert_eq!((actor(&network), network.started().len()), (second, starts));
 }
 
 #[test]
 fn an_owner_that_is_alone_keeps_its_key() {
-    let mut world = World::new(1);
-    assert_eq!(world.cannot(0, 3), None);
-    assert_eq!(world.actor(), Some((0, 1)));
+    let (mut network, [owner]) = cluster();
+    assert_eq!(cannot(&mut network, &owner, 3), None);
+    assert_eq!(actor(&network), owner);
 }
