@@ -2,6 +2,8 @@
 
 use std::ops::RangeInclusive;
 
+use std::collections::BTreeSet;
+
 use crate::clients::{SECOND_SPAN, SERIES_DELTAS, error_span, push_time};
 use crate::configuration::DECISION_WAIT_MS;
 use crate::evidence::Stream;
@@ -11,7 +13,7 @@ use crate::promise::budgets::{self, Budget, Harm, Rules};
 use crate::promise::history::{Item, Ms, ROW_MS, SLOT_MS, TARGETS};
 use crate::promise::run::{Hit, Run};
 use crate::promise::schedule::Kind;
-use crate::promise::times::{DETECTION_MS, LAST_MS, TAKEOVER_MS};
+use crate::promise::times::{ABSENCE_MS, DETECTION_MS, LAST_MS, TAKEOVER_MS};
 use crate::targets::GROUP_MS;
 
 /// The number of members that save the position of a shared file.
@@ -49,6 +51,21 @@ impl Hit {
     /// Returns true if members work without each other. One blocked direction is enough if no third member is left.
     fn splits(&self, run: &Run) -> bool {
         self.fault.kind.is_partition() || self.fault.kind == Kind::OneWayLink && self.overlaps(run)
+    }
+
+    /// Returns true if all members are killed, and as many volumes as hold a position are gone while the members may still wait
+    /// for each other. No file is read in that wait, so no position gets new copies.
+    fn loses_positions(&self, run: &Run) -> bool {
+        let wait = self.fault.at..=self.fault.end() + ABSENCE_MS;
+        let lost = run.hits.iter().filter(|Hit { fault, .. }| {
+            let loses_volume = matches!(
+                fault.kind,
+                Kind::LostDisk | Kind::LostNode | Kind::Replacement
+            );
+            loses_volume && wait.contains(&fault.at)
+        });
+        let hosts: BTreeSet<_> = lost.flat_map(|hit| &hit.hosts).collect();
+        self.fault.kind == Kind::KillAll && hosts.len() >= POSITION_HOLDERS
     }
 
     /// Returns true if the members lose their keys without a handover.
@@ -180,6 +197,12 @@ fn of_shared_lines(run: &Run) -> Vec<Budget> {
         }
     }
     budgets.retain(|budget| matches!(budget.harm, Harm::Reread | Harm::Reordered));
+    for hit in run.hits.iter().filter(|hit| hit.loses_positions(run)) {
+        let cause = hit.cause(NO_POSITION);
+        let window = cause.window("lines", Harm::Reread);
+        let lines = items(run, |item| window.contains(&item.due()));
+        budgets.push(Budget::new(cause, Harm::Reread, lines));
+    }
     for hit in &run.hits {
         if hit.fails_some_requests() {
             let lines = passed_while_set_aside(hit, run);
