@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use alloy_cluster::Key;
 use serde_json::Value;
 
+use crate::evidence::Stream;
 use crate::promise::checker::Verdict;
-use crate::promise::schedule::Schedule;
+use crate::promise::schedule::{Kind, Schedule};
 use crate::world::World;
 
 impl World {
@@ -23,6 +24,12 @@ impl World {
                 }
             }
         }
+    }
+
+    /// Returns true if a harmless version can have lost all its items in two trials, because a disk was full in each.
+    pub(crate) fn may_refuse_version(&self) -> bool {
+        let hits = self.evidence.runs[&Stream::Samples].hits.iter();
+        hits.filter(|hit| hit.fault.kind == Kind::FullDisk).count() >= 2
     }
 
     /// Reads the last reports, and demands that all members see each other.
@@ -69,6 +76,7 @@ impl World {
         let mut machines = self.machines.iter();
         match problem["title"].as_str().unwrap() {
             "Data lost" => true,
+            "Rollout refused" => self.may_refuse_version(),
             "Clocks differ" => machines.any(|machine| machine.clock_offset_ms != 0),
             "Member down" | "Delivery delayed" => machines.any(|machine| {
                 let mut words = detail.split([' ', ',']);

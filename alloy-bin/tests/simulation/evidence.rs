@@ -34,8 +34,8 @@ pub(crate) struct Evidence {
     pub(crate) stored: Vec<(Step, Sample)>,
     /// The samples of the requests that the first endpoint has refused.
     pub(crate) refused: Vec<(Step, Sample)>,
-    /// The senders and times of those requests that arrived after their sender had closed the connection.
-    pub(crate) unheard_refusals: BTreeSet<(Process, Ms)>,
+    /// The senders and times of the requests that arrived after their sender had closed the connection.
+    pub(crate) given_up: BTreeSet<(Process, Ms)>,
     /// The last losses that each process has reported.
     pub(crate) reports: BTreeMap<Process, Losses>,
     /// The lines that were written too late to be delivered for sure.

@@ -131,7 +131,9 @@ fn simulate(schedule: &Schedule) -> World {
     if schedule.seed % 7 == 6 {
         world.run_until(QUIET_AT);
         world.check_problems();
-        world.expect_version("Refused", &world.configuration.version());
+        if !world.may_refuse_version() {
+            world.expect_version("Refused", &world.configuration.version());
+        }
     }
     world.finish();
     world

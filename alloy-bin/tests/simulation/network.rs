@@ -102,17 +102,14 @@ impl World {
         if to == SOURCES && is_given_up {
             return;
         }
-        let refused_before = self.evidence.refused.len();
+        if is_given_up {
+            self.evidence.given_up.insert((sender.1, self.now));
+        }
         for packet in flight.packets {
             match to {
                 CLIENTS => self.handle_client_packet(sender.1, packet),
                 _ => self.handle_server_packet(sender, packet),
             }
-        }
-        if is_given_up {
-            let refused = &self.evidence.refused[refused_before..];
-            let steps = refused.iter().map(|(step, _)| (step.by, step.at));
-            self.evidence.unheard_refusals.extend(steps);
         }
     }
 

@@ -76,6 +76,10 @@ impl World {
         for stream in [Stream::Samples, Stream::Mirror] {
             unsent.insert(stream, self.evidence.unsent_targets(stream, &processes));
         }
+        let adopted_at = hosts
+            .iter()
+            .filter_map(|host| self.last_adoption(*host))
+            .max();
         for (stream, run) in &mut self.evidence.runs {
             if stream.is_mirror() && fault.kind.is_of_endpoint() {
                 continue;
@@ -85,9 +89,10 @@ impl World {
             let mut backlog_keys = unsent.remove(stream).unwrap_or_default();
             for item in pending.iter().filter(|_| !hosts.is_empty()) {
                 let first = run.history.items[item].accepted[0];
-                let has_moved = run.hits.iter().any(|hit| {
-                    hit.processes.contains(&first.by) && first.at <= hit.fault.end() + PAUSE_MS
-                });
+                let has_moved = Some(first.at) <= adopted_at
+                    || run.hits.iter().any(|hit| {
+                        hit.processes.contains(&first.by) && first.at <= hit.fault.end() + PAUSE_MS
+                    });
                 if processes.contains(&first.by) || has_moved || stream.is_of_shared_files() {
                     backlog_keys.insert(item.key);
                 }
@@ -213,6 +218,14 @@ impl World {
         if let Some(line) = last.filter(|line| !line.ends_with("msg=stopped")) {
             self.evidence.findings.push(format!("Left: {line}"));
         }
+    }
+
+    /// Returns the time at which a machine has last adopted another member's records.
+    fn last_adoption(&self, host: Host) -> Option<Ms> {
+        let mark = format!(" m{host}: ");
+        let mut lines = self.trace.lines();
+        let line = lines.rfind(|line| line.contains("adopted the WAL") && line.contains(&mark))?;
+        line.split_whitespace().next()?.parse().ok()
     }
 
     fn hits(&mut self) -> impl Iterator<Item = &mut Hit> {

@@ -93,7 +93,7 @@ fn refused_for_good(evidence: &Evidence, process: Process, losses: &Losses) -> u
             let concerns_it = hit.fault.kind.is_of_endpoint() || hit.processes.contains(&process);
             concerns_it && hit.fault.at <= step.at + LAST_MS && step.at <= hit.last_effect()
         });
-        let is_unheard = evidence.unheard_refusals.contains(&(process, step.at));
+        let is_unheard = evidence.given_up.contains(&(process, step.at));
         if is_disturbed || is_unheard || losses.at <= step.at + LAST_MS {
             continue;
         }

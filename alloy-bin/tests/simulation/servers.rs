@@ -64,7 +64,9 @@ impl World {
             false => 2,
         };
         // A member gives up the request of a slow sender when its WAL has to pause.
-        if !spans.is_empty() && (is_answer_lost || delay == SLOW_SENDER_MS) {
+        let is_given_up =
+            delay == SLOW_SENDER_MS || self.evidence.given_up.contains(&(step.by, step.at));
+        if !spans.is_empty() && (is_answer_lost || is_given_up) {
             self.evidence.run(Stream::Spans).unanswered.extend(spans);
         }
         let reply = match is_answer_lost {
