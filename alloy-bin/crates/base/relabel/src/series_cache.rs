@@ -43,13 +43,13 @@ metrics! {
     /// The counters of a relabeler.
     #[derive(Debug, Default)]
     pub struct RelabelMetrics {
-        /// Total number of metrics processed.
+        /// Samples that the component has got.
         pub processed: AtomicU64 = counter("prometheus_relabel_metrics_processed"),
-        /// Total number of metrics written.
+        /// Samples that the rules have kept.
         pub written: AtomicU64 = counter("prometheus_relabel_metrics_written"),
-        /// Total number of cache hits.
+        /// Samples whose new labels were in the cache.
         pub hits: AtomicU64 = counter("prometheus_relabel_cache_hits"),
-        /// Total number of cache misses.
+        /// Samples for which the rules had to run.
         pub misses: AtomicU64 = counter("prometheus_relabel_cache_misses"),
         /// Series forgotten because they were not seen for cache_ttl.
         pub expired: AtomicU64 = counter("prometheus_relabel_cache_ttl_evictions_total"),

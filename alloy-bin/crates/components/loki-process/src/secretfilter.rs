@@ -298,7 +298,7 @@ impl Component for SecretFilter {
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
         write_metrics! { page,
-            /// Total number of secrets that have been redacted.
+            /// Secrets that were found in lines and hidden.
             counter("loki_secretfilter_secrets_redacted_total") = redacted.values().sum::<u64>(),
         }
         for ((rule, origin), count) in &*redacted {

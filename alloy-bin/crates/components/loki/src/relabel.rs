@@ -55,13 +55,13 @@ struct Receiver {
 metrics! {
     #[derive(Default)]
     struct RelabelMetrics {
-        /// Total number of log entries processed.
+        /// Lines that the component has got.
         processed: AtomicU64 = counter("loki_relabel_entries_processed"),
-        /// Total number of log entries forwarded.
+        /// Lines that the component has passed on.
         written: AtomicU64 = counter("loki_relabel_entries_written"),
-        /// Total number of cache hits.
+        /// Times that the cache had the result of the rules.
         hits: AtomicU64 = counter("loki_relabel_cache_hits"),
-        /// Total number of cache misses.
+        /// Times that the rules had to run.
         misses: AtomicU64 = counter("loki_relabel_cache_misses"),
     }
 }
@@ -192,7 +192,7 @@ impl Component for Relabel {
             .unwrap_or_else(PoisonError::into_inner)
             .len();
         write_metrics! { page,
-            /// Total size of relabel cache.
+            /// Streams whose new labels are in the cache.
             gauge("loki_relabel_cache_size") = size,
         }
     }

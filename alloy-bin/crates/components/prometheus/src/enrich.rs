@@ -128,7 +128,7 @@ impl Component for Enrich {
 
     fn collect(&self, page: &mut Page) {
         write_metrics! { page,
-            /// Total size of targets cache.
+            /// Targets from which samples can get labels.
             gauge("prometheus_target_cache_size") = self.0.now().enrichment.targets(),
         }
     }

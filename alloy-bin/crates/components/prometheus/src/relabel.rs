@@ -149,7 +149,7 @@ impl Component for Relabel {
         let now = self.receiver.now();
         now.relabeler.figures.collect(page);
         write_metrics! { page,
-            /// Total size of relabel cache.
+            /// Series whose new labels are in the cache.
             gauge("prometheus_relabel_cache_size") = now.relabeler.remembered(),
         }
     }

@@ -46,9 +46,9 @@ metrics! {
     /// The receiver that the component exports. It stays the same when the arguments change.
     struct Receiver {
         now: Current<ActiveSettings>,
-        /// Total number of profiles processed.
+        /// Profiles that the component has got.
         processed: AtomicU64 = counter("pyroscope_relabel_profiles_processed"),
-        /// Total number of profiles forwarded.
+        /// Profiles that the component has passed on.
         written: AtomicU64 = counter("pyroscope_relabel_profiles_written"),
     }
 }
@@ -126,7 +126,7 @@ impl Component for Relabel {
             .load(Relaxed)
             .saturating_sub(self.receiver.written.load(Relaxed));
         write_metrics! { page,
-            /// Total number of profiles dropped by relabeling rules.
+            /// Profiles that a rule has dropped.
             counter("pyroscope_relabel_profiles_dropped") = dropped,
         }
     }

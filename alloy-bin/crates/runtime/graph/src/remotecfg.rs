@@ -119,7 +119,7 @@ impl Component for RemoteConfiguration {
             .unwrap_or_else(PoisonError::into_inner)
             .clone();
         write_metrics! { page,
-            /// Hash of the currently active remote configuration.
+            /// Always 1. The label hash identifies the server's configuration that runs.
             gauge("remotecfg_hash", hash = &*hash) = (!hash.is_empty()).then_some(1.0),
         }
     }

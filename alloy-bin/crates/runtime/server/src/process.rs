@@ -25,17 +25,17 @@ impl Collect for ProcessMetrics {
             .map(|open| open.count() as f64 - 1.0);
         let limits = fs::read_to_string("/proc/self/limits").unwrap_or_default();
         write_metrics! { page,
-            /// Resident memory size in bytes.
+            /// Bytes of the agent's memory that are in RAM.
             gauge("process_resident_memory_bytes") = usage.resident_bytes,
-            /// Virtual memory size in bytes.
+            /// Bytes of the agent's address space.
             gauge("process_virtual_memory_bytes") = usage.virtual_bytes,
-            /// Start time of the process since unix epoch in seconds.
+            /// Unix time at which the agent started.
             gauge("process_start_time_seconds") = boot.map(|boot| boot + usage.start_seconds),
-            /// Number of open file descriptors.
+            /// Files and sockets that the agent has open.
             gauge("process_open_fds") = open,
-            /// Maximum number of open file descriptors.
+            /// The limit of open files and sockets.
             gauge("process_max_fds") = number_behind(&limits, "Max open files "),
-            /// Total user and system CPU time spent in seconds.
+            /// CPU seconds that the agent has used, including those in the kernel.
             counter("process_cpu_seconds_total") = usage.cpu_seconds,
             /// The memory budget of receivers and scrapes.
             gauge("alloy_memory_budget_bytes") = Budget::shared().bytes(),
@@ -68,11 +68,11 @@ fn resources(page: &mut Page, usage: &Usage, interfaces: &str) {
         sent += number(8).unwrap_or_default();
     }
     write_metrics! { page,
-        /// Total user and system CPU time spent in seconds.
+        /// CPU seconds that the agent has used, including those in the kernel.
         counter("alloy_resources_process_cpu_seconds_total") = usage.cpu_seconds,
-        /// Resident memory size in bytes.
+        /// Bytes of the agent's memory that are in RAM.
         gauge("alloy_resources_process_resident_memory_bytes") = usage.resident_bytes,
-        /// Virtual memory size in bytes.
+        /// Bytes of the agent's address space.
         gauge("alloy_resources_process_virtual_memory_bytes") = usage.virtual_bytes,
         /// Bytes received on all interfaces that the agent sees.
         counter("alloy_resources_machine_rx_bytes_total") = received,

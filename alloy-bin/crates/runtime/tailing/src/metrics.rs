@@ -41,11 +41,11 @@ metrics! {
     /// The counters of one path, with the label `path`.
     #[derive(Debug, Default)]
     pub struct FileMetrics {
-        /// Number of bytes read.
+        /// Bytes that the agent has read of the file.
         pub read_bytes: AtomicU64 = counter("loki_source_file_read_bytes_total"),
-        /// Number of lines read.
+        /// Lines that the agent has read of the file.
         pub read_lines: AtomicU64 = counter("loki_source_file_read_lines_total"),
-        /// Number of bytes total.
+        /// The size of the file.
         pub file_bytes: AtomicU64 = gauge("loki_source_file_file_bytes_total"),
     }
 }

@@ -130,7 +130,7 @@ impl Component for Kubernetes {
         ) in sources.tallies()
         {
             write_metrics! { page,
-                /// The number of Kubernetes events handled.
+                /// Objects that were added, changed or deleted, by their kind.
                 counter("prometheus_sd_kubernetes_events_total", role = role, event = ["add", "update", "delete"]) =
                     [added, updated, deleted],
             }

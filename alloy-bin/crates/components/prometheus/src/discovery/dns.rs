@@ -30,9 +30,9 @@ impl Discover for Dns {
 
     fn collect(&self, page: &mut Page, metrics: &DiscoveryMetrics) {
         write_metrics! { page,
-            /// The number of DNS-SD lookups.
+            /// Times that the component has looked up a name.
             counter("prometheus_sd_dns_lookups_total") = metrics.looks,
-            /// The number of DNS-SD lookup failures.
+            /// Times that a name could not be looked up.
             counter("prometheus_sd_dns_lookup_failures_total") = metrics.failures,
         }
     }

@@ -32,7 +32,7 @@ impl Discover for Http {
 
     fn collect(&self, page: &mut Page, metrics: &DiscoveryMetrics) {
         write_metrics! { page,
-            /// Number of HTTP service discovery refresh failures.
+            /// Times that the list of targets could not be fetched or was invalid.
             counter("prometheus_sd_http_failures_total") = metrics.failures,
         }
     }
