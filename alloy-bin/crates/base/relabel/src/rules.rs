@@ -215,7 +215,7 @@ impl Rule {
         if action == HashMod && self.modulus == 0 {
             return Some((
                 "modulus",
-                "relabel configuration for hashmod requires non-zero modulus".to_owned(),
+                "hashmod divides by modulus: set it to a number above zero".to_owned(),
             ));
         }
         let needs_target = matches!(
@@ -223,15 +223,14 @@ impl Rule {
             Replace | HashMod | Lowercase | Uppercase | KeepEqual | DropEqual
         );
         if needs_target && target.is_empty() {
-            let problem =
-                format!("relabel configuration for {name} action requires 'target_label' value");
+            let problem = format!("the action {name} works on one label: name it in target_label");
             return Some(("target_label", problem));
         }
         let is_template = action == Replace && self.names.have_template(target);
         if needs_target && target.contains('$') && !is_template && !self.names.have(target) {
             return Some((
                 "target_label",
-                format!("{target:?} is invalid 'target_label' for {name} action"),
+                format!("the action {name} cannot make a label's name of {target:?}"),
             ));
         }
         if matches!(action, Lowercase | Uppercase | KeepEqual | DropEqual)
@@ -239,18 +238,18 @@ impl Rule {
         {
             return Some((
                 "replacement",
-                format!("'replacement' can not be set for {name} action"),
+                format!("the action {name} has no use for replacement: remove it"),
             ));
         }
         if action == LabelMap && !self.names.have_template(replacement) {
             return Some((
                 "replacement",
-                format!("{replacement:?} is invalid 'replacement' for {name} action"),
+                format!("the action {name} cannot make a label's name of {replacement:?}"),
             ));
         }
         if matches!(action, KeepEqual | DropEqual) && (has_pattern || has_others) {
             let problem = format!(
-                "{name} action requires only 'source_labels' and `target_label`, and no other fields"
+                "the action {name} compares source_labels with target_label: remove the other arguments"
             );
             return Some(("action", problem));
         }
@@ -258,7 +257,7 @@ impl Rule {
         if matches!(action, LabelDrop | LabelKeep) && (has_labels || has_others) {
             return Some((
                 "action",
-                format!("{name} action requires only 'regex', and no other fields"),
+                format!("the action {name} selects labels by regex: remove the other arguments"),
             ));
         }
         None

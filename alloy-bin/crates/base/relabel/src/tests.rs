@@ -296,43 +296,43 @@ fn what_prometheus_refuses_is_refused() {
     );
     check(
         "",
-        "relabel configuration for replace action requires 'target_label' value",
+        "the action replace works on one label: name it in target_label",
     );
     check(
         r#"action = "hashmod"; target_label = "a""#,
-        "requires non-zero modulus",
+        "hashmod divides by modulus",
     );
     check(
         r#"target_label = "a-${1}""#,
-        "is invalid 'target_label' for replace action",
+        "the action replace cannot make a label's name",
     );
     check(
         r#"action = "lowercase"; target_label = "${1}""#,
-        "is invalid 'target_label' for lowercase action",
+        "the action lowercase cannot make a label's name",
     );
     check(
         r#"action = "uppercase"; target_label = "a"; replacement = "x""#,
-        "'replacement' can not be set for uppercase",
+        "uppercase has no use for replacement",
     );
     check(
         r#"action = "labelmap"; replacement = "a-b""#,
-        "\"a-b\" is invalid 'replacement' for labelmap action",
+        "labelmap cannot make a label's name of \"a-b\"",
     );
     check(
         r#"action = "keepequal"; target_label = "a"; regex = "x""#,
-        "keepequal action requires only 'source_labels'",
+        "keepequal compares source_labels with target_label",
     );
     check(
         r#"action = "dropequal"; target_label = "a"; separator = "x""#,
-        "dropequal action requires only",
+        "dropequal compares source_labels",
     );
     check(
         r#"action = "labeldrop"; regex = "a"; source_labels = ["b"]"#,
-        "labeldrop action requires only 'regex'",
+        "labeldrop selects labels by regex",
     );
     check(
         r#"action = "labelkeep"; regex = "a"; modulus = 3"#,
-        "labelkeep action requires only 'regex'",
+        "labelkeep selects labels by regex",
     );
     check(r#"target_label = "a"; regex = "(x""#, "unclosed group");
     check(

@@ -69,8 +69,8 @@ impl Target {
             .or(discovered)
             .filter(|address| !address.is_empty());
         Ok(Target {
-            name: name.ok_or("all targets must have a \"name\"")?,
-            address: address.ok_or("all targets must have an \"address\" or an \"__address__\"")?,
+            name: name.ok_or("a target lacks its \"name\"")?,
+            address: address.ok_or("a target lacks its \"address\" or \"__address__\"")?,
             module: labels.remove("module").unwrap_or_default(),
             labels,
         })
@@ -84,9 +84,9 @@ impl Decode for Arguments {
         match (body.has("config"), body.has("config_file")) {
             (true, true) => body.error_at(
                 "config_file",
-                "config and config_file are mutually exclusive",
+                "config and config_file are both set: remove one",
             ),
-            (false, false) => body.error("config or config_file must be set"),
+            (false, false) => body.error("the probes need modules: add config or config_file"),
             _ => {}
         }
         let source = if path.is_empty() {
@@ -104,7 +104,7 @@ impl Decode for Arguments {
         if !targets.is_empty() && !listed.is_empty() {
             body.error_at(
                 "targets",
-                "the block target and the attribute targets are mutually exclusive",
+                "list the targets either in target blocks or in the argument targets",
             );
         }
         for (at, target) in listed.iter().enumerate() {

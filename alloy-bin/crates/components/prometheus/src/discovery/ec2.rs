@@ -81,10 +81,7 @@ impl Decode for Filter {
             values: body.required("values"),
         };
         if filter.values.is_empty() && body.has("values") {
-            body.error_at(
-                "values",
-                "EC2 SD configuration filter values cannot be empty",
-            );
+            body.error_at("values", "a filter needs at least one value");
         }
         filter
     }

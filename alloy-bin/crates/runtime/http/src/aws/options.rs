@@ -45,7 +45,7 @@ impl Decode for AwsOptions {
         match &mut options.role {
             Some(role) => role.external_id = external_id,
             None if external_id.is_some() => {
-                body.error_at("external_id", "external_id can only be used with role_arn");
+                body.error_at("external_id", "external_id belongs to a role: add role_arn");
             }
             None => {}
         }

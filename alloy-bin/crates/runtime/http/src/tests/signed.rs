@@ -290,6 +290,6 @@ fn arguments_that_do_not_fit_together_are_an_error() {
     );
     check(
         "external_id = \"a\"",
-        "external_id can only be used with role_arn",
+        "external_id belongs to a role: add role_arn",
     );
 }

@@ -184,7 +184,7 @@ fn arguments_that_ask_for_nothing_are_an_error() {
     };
     check(
         json!({"filter": [{"name": "a", "values": []}]}),
-        "filter values cannot be empty",
+        "a filter needs at least one value",
     );
     check(json!({"refresh_interval": "0s"}), "must be above zero");
     check(json!({"endpoint": "ec2.example"}), "has no scheme");
