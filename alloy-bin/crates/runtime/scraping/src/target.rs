@@ -324,7 +324,8 @@ pub(crate) fn live_with<F: Future<Output = ()> + Send>(
             .as_ref()
             .is_some_and(|shared| shared.was_replaced())
         {
-            last_slot_ms = Some(slots.last(now_ms()));
+            // The last slot can be ahead of this member's clock.
+            last_slot_ms = last_slot_ms.max(Some(slots.last(now_ms())));
         }
         Ended {
             last_slot_ms,

@@ -35,6 +35,15 @@ async fn acting(world: &World, other: &CancellationToken) -> Shard {
 }
 
 fn begin(world: &World, shard: &Shard, receiver: Arc<dyn Consumer<SampleBatch>>) -> Living {
+    begin_after(Before::default(), world, shard, receiver)
+}
+
+fn begin_after(
+    before: Before,
+    world: &World,
+    shard: &Shard,
+    receiver: Arc<dyn Consumer<SampleBatch>>,
+) -> Living {
     let (stop, settings) = (CancellationToken::new(), Arc::new(world.settings.clone()));
     let fetcher = Fetcher::new(HttpClient::new(&settings.http));
     let shared = (
@@ -47,7 +56,7 @@ fn begin(world: &World, shard: &Shard, receiver: Arc<dyn Consumer<SampleBatch>>)
         world.spec.clone(),
         settings,
         shared,
-        Before::default(),
+        before,
         |_, _, _, _| async {},
         stop.clone(),
     );
@@ -182,4 +191,16 @@ async fn a_member_that_was_cut_off_from_several_makes_up_for_no_slot() {
         .expect("the slots count as taken");
     assert!(last_slot_ms > stopped_ms - INTERVAL.as_millis() as i64);
     assert_eq!(ups(&world), [0.0; 0], "the result waits for the others");
+
+    // The previous owner's clock was ahead, so the next one has to know that slot.
+    let done_ms = Some(now_ms() + 30_000);
+    let before = Before {
+        done_ms,
+        ..Before::default()
+    };
+    let scrapes = world.targets.scrapes(0).len();
+    let living = begin_after(before, &world, &shard, world.recorder.clone());
+    until_async("a scrape", [], || world.targets.scrapes(0).len() > scrapes).await;
+    living.stop.cancel();
+    assert_eq!(living.task.await.unwrap().last_slot_ms, done_ms);
 }
