@@ -1,8 +1,7 @@
 //! The budgets of the items that only agents have. They add to those of the library's `budgets.rs`, and name their events in its table.
 
-use std::ops::RangeInclusive;
-
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
 use crate::clients::{SECOND_SPAN, SERIES_DELTAS, error_span, push_time};
 use crate::configuration::DECISION_WAIT_MS;
@@ -13,13 +12,14 @@ use crate::promise::budgets::{self, Budget, Harm, Rules};
 use crate::promise::history::{Item, Ms, ROW_MS, SLOT_MS, TARGETS};
 use crate::promise::run::{Hit, Run};
 use crate::promise::schedule::Kind;
-use crate::promise::times::{ABSENCE_MS, DETECTION_MS, LAST_MS, TAKEOVER_MS};
+use crate::promise::times::{ABSENCE_MS, DETECTION_MS, LAST_MS, PAUSE_MS, TAKEOVER_MS};
 use crate::targets::GROUP_MS;
 
 /// The number of members that save the position of a shared file.
 const POSITION_HOLDERS: usize = 3;
 
 const WRONG_CLOCK: &str = "Smaller cases: a clock is wrong";
+const UNSYNCED: &str = "Lines of files: the power fails beside a slow disk, or right after a kill";
 const SET_ASIDE: &str = "Data that an endpoint refuses: it is set aside";
 
 const _: () = assert!(DECISION_WAIT_MS == table::DECISION_WAIT_MS);
@@ -53,16 +53,17 @@ impl Hit {
         self.fault.kind.is_partition() || self.fault.kind == Kind::OneWayLink && self.overlaps(run)
     }
 
+    fn loses_volume(&self) -> bool {
+        matches!(self.fault.kind, Kind::LostDisk | Kind::LostNode)
+    }
+
     /// Returns true if all members are killed, and as many volumes as hold a position are gone while the members may still wait
     /// for each other. No file is read in that wait, so no position gets new copies.
     fn loses_positions(&self, run: &Run) -> bool {
         let wait = self.fault.at..=self.fault.end() + ABSENCE_MS;
-        let lost = run.hits.iter().filter(|Hit { fault, .. }| {
-            let loses_volume = matches!(
-                fault.kind,
-                Kind::LostDisk | Kind::LostNode | Kind::Replacement
-            );
-            loses_volume && wait.contains(&fault.at)
+        let lost = run.hits.iter().filter(|hit| {
+            (hit.loses_volume() || hit.fault.kind == Kind::Replacement)
+                && wait.contains(&hit.fault.at)
         });
         let hosts: BTreeSet<_> = lost.flat_map(|hit| &hit.hosts).collect();
         self.fault.kind == Kind::KillAll && hosts.len() >= POSITION_HOLDERS
@@ -142,6 +143,7 @@ fn of_samples(run: &Run) -> Vec<Budget> {
             }
         }
     }
+    budgets.extend(of_lost_queues(run));
     budgets
 }
 
@@ -209,18 +211,35 @@ fn of_shared_lines(run: &Run) -> Vec<Budget> {
             budgets.push(Budget::new(hit.cause(SET_ASIDE), Harm::Reordered, lines));
         }
     }
+    budgets.extend(of_lost_queues(run));
     budgets
 }
 
-/// Returns the lines that are set aside and that another member's lines have passed. The next owner does not wait for them.
+/// Data that is set aside has no copy, so it is lost with a volume.
+fn of_lost_queues(run: &Run) -> Vec<Budget> {
+    let mut budgets = Vec::new();
+    for hit in run.hits.iter().filter(|hit| hit.loses_volume()) {
+        let mut waiting = hit.backlog(run);
+        waiting.retain(|item| run.set_aside.contains(&item.key));
+        budgets.push(Budget::new(hit.cause(SET_ASIDE), Harm::Lost, waiting));
+    }
+    budgets
+}
+
+/// Returns the lines that are set aside and that another member's lines have passed. The next owner does not wait for them,
+/// also if one member has adopted both.
 fn passed_while_set_aside(hit: &Hit, run: &Run) -> Vec<Item> {
+    let is_adopted = |item: Item, stored_at: Ms| {
+        let mut adoptions = run.hits.iter().filter(|other| !other.hosts.is_empty());
+        adoptions.any(|other| other.pending.contains(&item) && other.fault.at <= stored_at)
+    };
     items(run, |item| {
         let stored = run.history.items[&item].stored.first();
         let steps = stored.zip(run.history.overtaking(item));
         run.set_aside.contains(&item.key)
             && (hit.pending.contains(&item)
                 || (hit.fault.at..=hit.fault.end()).contains(&item.due()))
-            && steps.is_some_and(|(own, later)| own.by != later.by)
+            && steps.is_some_and(|(own, later)| own.by != later.by || is_adopted(item, own.at))
     })
 }
 
@@ -248,8 +267,30 @@ fn of_local_lines(run: &Run) -> Vec<Budget> {
             Kind::Damage => backlog(DAMAGE).at_most(1),
             _ => continue,
         });
+        if hit.fault.kind == Kind::PowerFailure && hit.overlaps(run) {
+            let lines = without_synced_position(hit, run);
+            budgets.push(Budget::new(hit.cause(UNSYNCED), Harm::Doubled, lines));
+        }
     }
     budgets
+}
+
+/// Returns the lines whose position a machine has not synced when its power fails: its disk is slow, or its agent was killed
+/// and has only just started again.
+fn without_synced_position(hit: &Hit, run: &Run) -> Vec<Item> {
+    let mut since = hit.unsynced_since(run);
+    let mut processes = hit.processes.clone();
+    for earlier in run.hits.iter().filter(|other| other.is_failure()) {
+        let recovery = earlier.fault.end()..earlier.fault.end() + PAUSE_MS;
+        if earlier.hosts.contains(&hit.hosts[0]) && recovery.contains(&hit.fault.at) {
+            since = since.min(earlier.fault.at);
+            processes.extend(&earlier.processes);
+        }
+    }
+    items(run, |item| {
+        let written = run.history.items[&item].accepted[0];
+        processes.contains(&written.by) && (since - LAST_MS..=hit.fault.at).contains(&written.at)
+    })
 }
 
 fn of_spans(run: &Run) -> Vec<Budget> {

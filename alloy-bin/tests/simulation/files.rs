@@ -151,13 +151,13 @@ impl World {
         let Some(member) = machine.member.as_ref().filter(|member| member.is_ready) else {
             return;
         };
-        let next = self.files.local.entry(host).or_insert_with(|| {
+        let Some(next) = self.files.local.get_mut(&host) else {
+            // The file begins empty, so that the glob finds it before a line can be rotated away.
             self.files.next_local_key += 1;
-            Item {
-                key: self.files.next_local_key,
-                number: 0,
-            }
-        });
+            let key = self.files.next_local_key;
+            self.files.local.insert(host, Item { key, number: 0 });
+            return write_at_time(&local_path(&machine.folder, key), "", self.now);
+        };
         let item = *next;
         next.number += 1;
         write_at_time(

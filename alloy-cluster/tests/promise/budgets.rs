@@ -165,7 +165,7 @@ impl Hit {
     }
 
     /// Returns the time from which the fault takes back the notes of deliveries. A slow disk has not synced them.
-    fn unsynced_since(&self, run: &Run) -> Ms {
+    pub(crate) fn unsynced_since(&self, run: &Run) -> Ms {
         let at = self.fault.at;
         let slow = run.hits.iter().find(|other| {
             other.fault.kind == Kind::SlowDisk
