@@ -121,12 +121,18 @@ fn of_samples(run: &Run) -> Vec<Budget> {
             let next = times.into_iter().filter_map(|at| Item::latest(key, at));
             budgets.push(budget(Harm::Missed, next.collect()).at_most(1));
         }
-        // A new owner whose clock is ahead scrapes at once, because the slot is a new one by its clock.
+        // A new owner whose clock is ahead scrapes at once, because the slot is a new one by its clock. So does one that
+        // claims its target again after a failure.
+        let follows_failure = |at: Ms| {
+            let mut failures = run.hits.iter().filter(|other| other.is_failure());
+            failures.any(|other| (other.fault.at..=other.fault.end() + DETECTION_MS).contains(&at))
+        };
         let moved = items(run, |item| {
             let steps = &run.history.items[&item].accepted;
-            steps
-                .windows(2)
-                .any(|pair| pair[0].by != pair[1].by && pair[1].at >= hit.fault.at)
+            steps.windows(2).any(|pair| {
+                let is_restarted = pair[0].by != pair[1].by || follows_failure(pair[1].at);
+                is_restarted && pair[1].at >= hit.fault.at
+            })
         });
         budgets.push(budget(Harm::Doubled, moved));
         budgets.push(budget(Harm::Missed, passed_during_moves(run, hit.fault.at)));

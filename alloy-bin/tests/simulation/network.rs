@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 
 use rand::RngExt as _;
 
-use crate::promise::history::{Ms, Process};
+use crate::promise::history::{Ms, Process, Step};
 use crate::promise::schedule::Kind;
 use crate::wire::{Packet, PacketKind};
 use crate::world::{Event, Host, World};
@@ -29,6 +29,7 @@ pub(crate) struct Flight {
     sender: Option<(Host, Process)>,
     packets: VecDeque<Packet>,
     retry_ms: Ms,
+    is_repeated: bool,
 }
 
 impl World {
@@ -69,6 +70,7 @@ impl World {
                 RETRY_MS_MIN
             },
             packets: [packet].into(),
+            is_repeated: false,
         };
         self.flights.insert(direction, flight);
         self.after(delay, Event::Arrival(direction));
@@ -89,6 +91,7 @@ impl World {
         if !is_open {
             self.after(flight.retry_ms, Event::Arrival(direction));
             flight.retry_ms = RETRY_MS_MAX.min(2 * flight.retry_ms);
+            flight.is_repeated = true;
             self.flights.insert(direction, flight);
             return;
         }
@@ -101,6 +104,15 @@ impl World {
         // A scrape that the agent has given up is none.
         if to == SOURCES && is_given_up {
             return;
+        }
+        if to == ENDPOINTS && flight.is_repeated {
+            let step = Step {
+                at: self.now,
+                by: sender.1,
+            };
+            for run in self.evidence.runs.values_mut() {
+                run.retransmissions.push(step);
+            }
         }
         if is_given_up {
             self.evidence.given_up.insert((sender.1, self.now));

@@ -8,6 +8,7 @@ use alloy_cluster::Key;
 use serde_json::Value;
 
 use crate::agent::HTTP_PORT;
+use crate::configuration::REFRESH_MS;
 use crate::evidence::{Losses, Stream};
 use crate::http::{self, Message};
 use crate::network::OBSERVER;
@@ -249,7 +250,10 @@ impl World {
                         .iter()
                         .any(|at| (*at..at + ISOLATION_MS).contains(&self.now))
             });
-            if is_current && (has_news || hit.fault.kind.is_start()) {
+            // Balancing can give a member a target that it drops before the first scrape.
+            let is_dropping =
+                hit.fault.kind == Kind::Unlisted && self.now <= hit.fault.at + 2 * REFRESH_MS;
+            if is_current && (has_news || is_dropping || hit.fault.kind.is_start()) {
                 current.push((hit.fault, hit.hosts.clone()));
             }
         }

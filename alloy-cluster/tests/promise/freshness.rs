@@ -26,7 +26,9 @@ impl Exceptions {
                 Kind::LateMessages if hit.overlaps(run) => {
                     exceptions.add(hit.pending.iter().map(|item| item.key), at..=end)
                 }
-                Kind::NoEndpoint => exceptions.add(keys, at..=end.min(relief(hit, run))),
+                Kind::NoEndpoint => {
+                    exceptions.add(keys, at..=reconnection(hit, run).min(relief(hit, run)))
+                }
                 Kind::SlowSender => {
                     exceptions.add(keys, at..=(end + SLOW_SENDER_MS).min(relief(hit, run)))
                 }
@@ -127,6 +129,16 @@ pub(crate) fn interruption(hit: &Hit, run: &Run) -> Option<Ms> {
         }
         _ => None,
     }
+}
+
+/// Returns the time at which a request that was under way reaches the endpoint again. TCP doubles its pauses, so that takes at
+/// most as long as the fault.
+fn reconnection(hit: &Hit, run: &Run) -> Ms {
+    let end = hit.fault.end();
+    let steps = run.retransmissions.iter();
+    let own =
+        steps.filter(|step| hit.processes.contains(&step.by) && step.at <= end + hit.fault.lasts);
+    own.map(|step| step.at).fold(end, Ms::max)
 }
 
 /// Returns the time by which others deliver for a member that cannot. They have to be on time themselves before that.
