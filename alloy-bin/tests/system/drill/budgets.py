@@ -15,6 +15,7 @@ from .evidence import (
     DELTA_S,
     INTERVAL_S,
     LINE_S,
+    SPAN_RETRY_S,
     TRACE_S,
     Evidence,
 )
@@ -47,8 +48,12 @@ class Budget:
     across: float | None = None
     # Whether the members keep the scrapes, so that these are lost only if Prometheus refuses them.
     needs_refusal: bool = False
+    # One side of a split, if the item has to come from both.
+    side: frozenset[str] | None = None
 
     def covers(self, difference: Difference) -> bool:
+        if self.side and len({step.member in self.side for step in difference.steps}) < 2:
+            return False
         if self.needs_refusal and not difference.is_refused:
             return False
         if self.across is not None:
@@ -323,13 +328,17 @@ def overtaken_backlog(hit: Hit, timeline: Timeline) -> list[Budget]:
 
 
 def adopted_backlog(hit: Hit, timeline: Timeline) -> list[Budget]:
-    """In an outage, one side adopts the copy of the other side's spans. Both deliver them if the split lasts longer."""
+    """In an outage, one side adopts the copy of the other side's spans. Both deliver them if the split lasts longer.
+
+    The backlog outlasts the outage until the next attempt to send it.
+    """
     found = []
-    for outage in timeline.during(hit.begin, hit.begin, "endpoint away"):
+    for outage in timeline.during(hit.begin - SPAN_RETRY_S, hit.begin, "endpoint away"):
         first = outage.begin - DECISION_WAIT_S - LAST_S
         if outage.end < hit.end + DETECTION_S:
             spans = items_in(hit.begin - first, SPAN_S)
-            found.append(grant(hit.cause(table.SPLIT), Harm.SPAN_DOUBLED, spans, first, hit.begin))
+            budget = grant(hit.cause(table.SPLIT), Harm.SPAN_DOUBLED, spans, first, hit.begin)
+            found.append(dataclasses.replace(budget, side=hit.members))
     return found
 
 

@@ -18,6 +18,8 @@ DECISION_WAIT_S = 3
 GROUP = 5
 # The value of `--cluster.backlog-wait`. It is longer than any fault from which a member returns.
 BACKLOG_WAIT_S = 30
+# The longest pause between two attempts to send spans.
+SPAN_RETRY_S = 2
 
 
 @dataclasses.dataclass

@@ -5,7 +5,7 @@ import threading
 
 from lib import FOLDER, Program, run
 
-from .evidence import BACKLOG_WAIT_S, DECISION_WAIT_S, INTERVAL_S, Report
+from .evidence import BACKLOG_WAIT_S, DECISION_WAIT_S, INTERVAL_S, SPAN_RETRY_S, Report
 from .schedule import NAMES
 
 # The address of the drill itself on the bridge, with the sources and endpoints.
@@ -49,7 +49,7 @@ otelcol.processor.tail_sampling "errors" {{
   output {{ traces = [otelcol.exporter.otlphttp.store.input] }}
 }}
 otelcol.exporter.otlphttp "store" {{
-  client {{ endpoint = "{world}" }}; retry_on_failure {{ initial_interval = "500ms"; max_interval = "2s" }}; wal {{ segment_bytes = "1MiB" }}
+  client {{ endpoint = "{world}" }}; retry_on_failure {{ initial_interval = "500ms"; max_interval = "{SPAN_RETRY_S}s" }}; wal {{ segment_bytes = "1MiB" }}
 }}
 """.replace("; ", "\n")
 
