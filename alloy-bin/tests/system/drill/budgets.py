@@ -316,6 +316,7 @@ def both_sides(hit: Hit, timeline: Timeline) -> list[Budget]:
         grant(hit.cause(table.MEETING), Harm.SLOT_MISSED, 1),
         *adopted_backlog(hit, timeline),
         *overtaken_backlog(hit, timeline),
+        *overtaken_first_scrapes(hit, timeline),
     ]
 
 
@@ -325,6 +326,31 @@ def overtaken_backlog(hit: Hit, timeline: Timeline) -> list[Budget]:
         return []
     cause, slots = hit.cause(table.SPLIT), items_in(hit.end - hit.begin, INTERVAL_S)
     return [grant(cause, Harm.SCRAPE_LOST, slots, hit.begin, hit.end, needs_refusal=True)]
+
+
+def overtaken_first_scrapes(hit: Hit, timeline: Timeline) -> list[Budget]:
+    """A member that hears nobody holds its first scrape of each target that it takes over, in case its network is back.
+
+    The other side overtakes that scrape. It is a loss only if a failure has made that side miss the slot.
+    """
+    found = []
+    for isolation in timeline.during(hit.begin, hit.end, "isolated"):
+        at = isolation.end
+        failures = timeline.during(at - INTERVAL_S, at, *FAILED)
+        if at < hit.end and any(failure.members != isolation.members for failure in failures):
+            found.append(
+                grant(
+                    hit.cause(table.SPLIT),
+                    Harm.SCRAPE_LOST,
+                    1,
+                    # The member counts the isolation time from the last packet that it has heard.
+                    at - 1,
+                    at + FLIGHT_S,
+                    members=isolation.members,
+                    needs_refusal=True,
+                )
+            )
+    return found
 
 
 def adopted_backlog(hit: Hit, timeline: Timeline) -> list[Budget]:
