@@ -78,6 +78,8 @@ class Delay:
     targets: frozenset[int]
     begin: float
     end: float
+    # If set, a sample is delayed only if an older one of its target was undelivered at this time.
+    backlog_at: float | None = None
 
 
 def budgets(hit: Hit, timeline: Timeline) -> list[Budget]:
@@ -450,7 +452,9 @@ def delays(hit: Hit, timeline: Timeline) -> list[Delay]:
         case "split":
             # When the sides meet, fresh samples wait until Prometheus has refused those that both have scraped.
             meeting = Delay(timeline.scraped_by(hit), hit.end, hit.end + TAKEOVER_S)
-            return [takeover(hit, timeline), meeting]
+            # Both sides reach the endpoint, so a sample waits longer than the takeover only for older ones.
+            wait = dataclasses.replace(takeover(hit, timeline), backlog_at=hit.begin - LAST_S)
+            return [Delay(hit.targets, hit.begin, hit.begin + TAKEOVER_S), wait, meeting]
         case "full disk":
             return [Delay(hit.targets, at, at + TAKEOVER_S) for at in attempts(hit, timeline)]
         case "targets unlisted":

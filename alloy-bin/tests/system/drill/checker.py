@@ -89,18 +89,25 @@ class Checker:
     def waits(
         self, evidence: Evidence, target: int, stored_times: dict[int, float]
     ) -> Iterator[Wait]:
-        stored = sorted(
-            (evidence.samples[answer.number], stored_times.get(answer.number, math.inf))
-            for answer in evidence.stored_answers_of(target)
-        )
-        for (newest, _), (_, ended) in itertools.pairwise([*stored, (math.inf, math.inf)]):
-            if evidence.begin - INTERVAL_S < newest + INTERVAL_S < evidence.end - INTERVAL_S:
-                yield Wait(target, newest, ended, self.deadline(newest + INTERVAL_S, target))
+        # For each sample: its timestamp, when it was stored, and when all earlier answers were.
+        stored, delivered = [], -math.inf
+        for answer in evidence.answers_of(target):
+            at = stored_times.get(answer.number, math.inf)
+            if answer.number in evidence.samples:
+                stored.append((evidence.samples[answer.number], at, delivered))
+            delivered = max(delivered, at)
+        stored = [*sorted(stored), (math.inf, math.inf, delivered)]
+        for (newest, _, _), (_, ended, older) in itertools.pairwise(stored):
+            due = newest + INTERVAL_S
+            if evidence.begin - INTERVAL_S < due < evidence.end - INTERVAL_S:
+                yield Wait(target, newest, ended, self.deadline(due, target, older))
 
-    def deadline(self, due: float, target: int) -> float:
+    def deadline(self, due: float, target: int, older_delivered: float) -> float:
         """Returns the time by which Prometheus has to get fresh data of a target that is due."""
         until = due
         for delay in self.delays:
+            if delay.backlog_at is not None and older_delivered < delay.backlog_at:
+                continue
             if target in delay.targets and delay.begin <= until + DELAY_S:
                 until = max(until, delay.end)
         until += DELAY_S
