@@ -379,7 +379,23 @@ def full_disk(hit: Hit, timeline: Timeline) -> list[Budget]:
     return [
         grant(cause, Harm.SCRAPE_LOST, scrapes, hit.begin, hit.end + 1, members=hit.members),
         grant(cause, Harm.MARKER_LOST, 1, hit.begin, hit.end + 1, members=hit.members),
+        *slots_behind_full_disk(hit, timeline),
     ]
+
+
+def slots_behind_full_disk(hit: Hit, timeline: Timeline) -> list[Budget]:
+    """The scrape that fills the WAL waits 2 s for room, in which a slot can pass. That slot lies between two scrapes of the member."""
+    cause, found = hit.cause(table.UNABLE_OWNER), []
+    for target in hit.targets:
+        times = [
+            answer.at
+            for answer in timeline.evidence.answers_of(target)
+            if answer.member in hit.members and hit.overlaps(answer.at, answer.at)
+        ]
+        if times:
+            begin, end = times[0], times[-1]
+            found.append(grant(cause, Harm.SLOT_MISSED, 1, begin, end, targets=frozenset({target})))
+    return found
 
 
 def discarded_pages(hit: Hit, timeline: Timeline) -> list[Budget]:
