@@ -86,7 +86,10 @@ fn check_generations(evidence: &Evidence, key: Key, verdict: &mut Verdict) {
             continue;
         }
         let is_lost = !marked.contains(&ended);
-        let is_excused = is_disturbed(run, key, last.step.at, next.step.at);
+        // A marker is part of the next scrape, whose loss has its own budget.
+        let mut between = run.history.items.range(last.item..next.item.max(last.item));
+        let has_lost_scrape = between.any(|(_, life)| life.stored.is_empty());
+        let is_excused = has_lost_scrape || is_disturbed(run, key, last.step.at, next.step.at);
         verdict
             .totals
             .add("series without a marker", is_lost.into(), is_excused.into());
