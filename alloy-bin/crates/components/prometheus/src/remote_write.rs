@@ -153,7 +153,7 @@ impl Arguments {
         let mut previews = Vec::new();
         for endpoint in &self.endpoints {
             let shaping = Shaping::new(endpoint, &external);
-            let pieces = shaping.pieces(batch, endpoint.message, &mut Made::default());
+            let pieces = shaping.pieces(&[batch], endpoint.message, &mut Made::default());
             previews.push((&endpoint.rules, pieces.to_vec()));
         }
         previews
@@ -241,10 +241,21 @@ impl Sink for Endpoints {
     }
 
     async fn store(&self, batch: &SampleBatch) -> Result<(), ConsumeError> {
-        let timely = Timely::of(batch);
-        let batch = timely.as_ref().map_or(batch, |timely| &timely.batch);
-        if let Some(metadata) = batch.shared_metadata() {
-            self.families.note_shared(metadata, Instant::now());
+        self.store_several(std::slice::from_ref(batch)).await
+    }
+
+    fn stores_several(&self) -> bool {
+        self.all.iter().all(|(_, state)| !state.shaping.has_rules())
+    }
+
+    async fn store_several(&self, batches: &[SampleBatch]) -> Result<(), ConsumeError> {
+        let timely: Vec<Option<Timely>> = batches.iter().map(Timely::of).collect();
+        let batches: Vec<&SampleBatch> = std::iter::zip(batches, &timely)
+            .map(|(batch, timely)| timely.as_ref().map_or(batch, |timely| &timely.batch))
+            .collect();
+        let now = Instant::now();
+        for metadata in batches.iter().filter_map(|batch| batch.shared_metadata()) {
+            self.families.note_shared(metadata, now);
         }
         let mut made = Made::default();
         let make = |(outbox, state): &(Outbox, EndpointState)| {
@@ -253,16 +264,18 @@ impl Sink for Endpoints {
             } else {
                 Message::First
             };
-            state.shaping.pieces(batch, message, &mut made)
+            state.shaping.pieces(&batches, message, &mut made)
         };
         let pieces: Vec<Arc<Vec<Piece>>> = self.all.iter().map(make).collect();
         self.all
             .store(&self.id, |endpoint| &pieces[endpoint])
             .await?;
-        self.taken.note(batch, Instant::now());
-        timely.iter().for_each(Timely::discard);
-        for (outbox, state) in self.all.iter().filter(|(outbox, _)| !outbox.wants_newer()) {
-            state.shaping.discard_custom_buckets(outbox.name(), batch);
+        timely.iter().flatten().for_each(Timely::discard);
+        for batch in batches {
+            self.taken.note(batch, now);
+            for (outbox, state) in self.all.iter().filter(|(outbox, _)| !outbox.wants_newer()) {
+                state.shaping.discard_custom_buckets(outbox.name(), batch);
+            }
         }
         Ok(())
     }

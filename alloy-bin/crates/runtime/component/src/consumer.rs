@@ -26,6 +26,26 @@ pub trait Consumer<B>: Send + Sync + 'static {
     /// Accepts the batch, or returns the reason why not.
     async fn consume(&self, batch: &B) -> Result<(), ConsumeError>;
 
+    /// True if [`Consumer::consume_several`] takes less time than a call of `consume` for each batch, and no rule of the
+    /// consumer can filter out a batch.
+    #[doc(hidden)]
+    fn takes_several(&self) -> bool {
+        false
+    }
+
+    /// Accepts the batches of a source that [drops](crate::Attempt::Last) what is refused. An error stands for all of them.
+    #[doc(hidden)]
+    async fn consume_several(&self, batches: &[B]) -> Result<(), ConsumeError>
+    where
+        B: Sync,
+    {
+        let mut result = Ok(());
+        for batch in batches {
+            result = result.and(self.consume(batch).await);
+        }
+        result
+    }
+
     /// Waits until everything taken so far is durable. A consumer that only passes batches on waits
     /// for its own receivers.
     async fn durable(&self) {}

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
+
 use crate::{Attempt, Branches, ConsumeError, Consumer, Unfinished};
 use alloy_system::{Account, Reason, discard};
 
@@ -129,6 +131,23 @@ impl<B: Sync + 'static> Fanout<B> {
         Attempt::Last.scope(self.hand_on(batch)).await
     }
 
+    /// Does the same as [`Fanout::offer`] for batches of different sources, and returns the result of each. A receiver gets
+    /// them as one if it can, and otherwise at the same time, so that its log writes once.
+    #[doc(hidden)]
+    pub async fn offer_all(&self, batches: &[B]) -> Vec<Result<(), ConsumeError>> {
+        let mut results = vec![Ok(()); batches.len()];
+        for receiver in self.receivers.iter() {
+            let answers = Attempt::Last.scope(answers(&**receiver, batches)).await;
+            for (result, answer) in results.iter_mut().zip(answers) {
+                if result.is_ok() {
+                    *result = answer;
+                }
+            }
+        }
+        batches.iter().for_each(|batch| self.count(batch));
+        results
+    }
+
     /// Repeats the batch until all receivers have taken it once: this is the back-pressure for sources that can wait.
     /// `refused` is called for each refusal that makes the source wait.
     pub async fn deliver(&self, batch: &B, refused: impl Fn(&ConsumeError) + Send + Sync) {
@@ -145,6 +164,18 @@ impl<B: Sync + 'static> Fanout<B> {
             items if self.is_empty() => discard(&NO_RECEIVER, items, ""),
             items => Account::current().sent(items),
         }
+    }
+}
+
+/// Offers the batches to one receiver, and returns its answer for each.
+async fn answers<B: Sync + 'static>(
+    receiver: &dyn Consumer<B>,
+    batches: &[B],
+) -> Vec<Result<(), ConsumeError>> {
+    if receiver.takes_several() {
+        vec![receiver.consume_several(batches).await; batches.len()]
+    } else {
+        join_all(batches.iter().map(|batch| receiver.consume(batch))).await
     }
 }
 

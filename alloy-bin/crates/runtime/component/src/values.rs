@@ -12,6 +12,7 @@ use super::{ConsumeError, Consumer, Unfinished};
 use crate::{Attempt, Watcher};
 use alloy_config::{Capsule, CapsuleType, ConversionError, FromValue, Shared, Value};
 use alloy_formats::telemetry::{LogBatch, OtlpBatch, ProfileBatch, SampleBatch};
+use alloy_system::internal::BoxFuture;
 use alloy_system::{Account, Reason};
 
 /// The longest time that a batch waits for a component that is being replaced. The old component still
@@ -41,14 +42,14 @@ struct Gate<B: 'static> {
 }
 
 impl<B: Sync + 'static> Gate<B> {
-    /// Passes a batch to the component, or to its successor.
-    async fn pass(&self, batch: &B) -> Result<(), ConsumeError> {
+    /// Passes batches to the component, or to its successor.
+    async fn pass(&self, batches: &[B]) -> Result<(), ConsumeError> {
         let mut inside = self.inside.subscribe();
         let deadline = Instant::now() + CHANGING_PATIENCE;
         loop {
             let now = inside.borrow_and_update().clone();
             let refusal = match now {
-                Some(consumer) => match consumer.consume(batch).await {
+                Some(consumer) => match consume(&*consumer, batches).await {
                     // The component was stopped for its replacement while it had the batch, and has
                     // taken nothing.
                     Err(closed @ ConsumeError::Closed { .. })
@@ -73,23 +74,42 @@ impl<B: Sync + 'static> Gate<B> {
     }
 }
 
-#[async_trait]
-impl<B: Shown + Sync + 'static> Consumer<B> for Gate<B> {
-    async fn consume(&self, batch: &B) -> Result<(), ConsumeError> {
-        self.tap.pass(batch);
-        batch.count_streams(&self.account);
+impl<B: Shown + Sync + 'static> Gate<B> {
+    /// Passes batches on, and enters them in the component's account.
+    async fn take(&self, batches: &[B]) -> Result<(), ConsumeError> {
+        let mut items = 0;
+        for batch in batches {
+            self.tap.pass(batch);
+            batch.count_streams(&self.account);
+            items += batch.count().1 as u64;
+        }
         let refusal = if Attempt::current() == Attempt::Last {
             &LOST
         } else {
             &REFUSED
         };
+        let passing = std::pin::pin!(self.pass(batches));
         self.account
-            .take(
-                batch.count().1 as u64,
-                refusal,
-                std::pin::pin!(self.pass(batch)),
-            )
+            .take_several(batches.len() as u64, items, refusal, passing)
             .await
+    }
+}
+
+#[async_trait]
+impl<B: Shown + Sync + 'static> Consumer<B> for Gate<B> {
+    async fn consume(&self, batch: &B) -> Result<(), ConsumeError> {
+        self.take(std::slice::from_ref(batch)).await
+    }
+
+    fn takes_several(&self) -> bool {
+        self.inside
+            .borrow()
+            .as_ref()
+            .is_some_and(|consumer| consumer.takes_several())
+    }
+
+    async fn consume_several(&self, batches: &[B]) -> Result<(), ConsumeError> {
+        self.take(batches).await
     }
 
     async fn durable(&self) {
@@ -146,6 +166,17 @@ impl<B: Shown + Sync + 'static> Consumer<B> for Gate<B> {
         if let Some(consumer) = now {
             consumer.flush().await;
         }
+    }
+}
+
+/// Offers one batch or several.
+fn consume<'a, B: Sync + 'static>(
+    consumer: &'a dyn Consumer<B>,
+    batches: &'a [B],
+) -> BoxFuture<'a, Result<(), ConsumeError>> {
+    match batches {
+        [batch] => consumer.consume(batch),
+        _ => consumer.consume_several(batches),
     }
 }
 

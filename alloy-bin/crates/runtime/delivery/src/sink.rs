@@ -44,6 +44,27 @@ pub trait Sink: Send + Sync + 'static {
     /// Writes a batch to the logs; see [`Consumer::consume`].
     fn store(&self, batch: &Self::Batch) -> impl Future<Output = Result<(), ConsumeError>> + Send;
 
+    /// See [`Consumer::takes_several`].
+    #[doc(hidden)]
+    fn stores_several(&self) -> bool {
+        false
+    }
+
+    /// Writes several batches to the logs; see [`Consumer::consume_several`].
+    #[doc(hidden)]
+    fn store_several(
+        &self,
+        batches: &[Self::Batch],
+    ) -> impl Future<Output = Result<(), ConsumeError>> + Send {
+        async move {
+            let mut result = Ok(());
+            for batch in batches {
+                result = result.and(self.store(batch).await);
+            }
+            result
+        }
+    }
+
     /// See [`Consumer::destination`].
     fn destination(&self) -> Option<String> {
         Some(String::new())
@@ -109,6 +130,14 @@ struct Input<S>(Arc<S>);
 impl<S: Sink> Consumer<S::Batch> for Input<S> {
     async fn consume(&self, batch: &S::Batch) -> Result<(), ConsumeError> {
         self.0.store(batch).await
+    }
+
+    fn takes_several(&self) -> bool {
+        self.0.stores_several()
+    }
+
+    async fn consume_several(&self, batches: &[S::Batch]) -> Result<(), ConsumeError> {
+        self.0.store_several(batches).await
     }
 
     async fn durable(&self) {

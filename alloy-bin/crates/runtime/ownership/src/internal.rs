@@ -1,6 +1,7 @@
 //! Items for the agent's other crates. They are no API, and may change in any version.
 
 pub(crate) mod announcement;
+mod finished_work;
 mod handover_only;
 mod key_changes;
 pub(crate) mod placement;
@@ -11,6 +12,7 @@ use std::sync::{Mutex, MutexGuard};
 
 pub use alloy_cluster::{delivery, timeouts};
 pub use announcement::{Decision, Stage, Status};
+pub use finished_work::FinishedWork;
 pub use handover_only::{is_handover_only, set_handover_only};
 pub use key_changes::KeyChanges;
 pub use placement::Placement;

@@ -412,9 +412,14 @@ impl std::fmt::Debug for Keeper {
 impl Keeper {
     /// Updates the state of a key that runs here, for its successor.
     pub fn update_state(&self, key: u64, state: Bytes) {
+        self.update_states(|handover| handover.update_state(Instant::now(), key, state));
+    }
+
+    /// Lets `update` change states, and wakes the tasks that depend on them.
+    pub(crate) fn update_states(&self, update: impl FnOnce(&mut Handover)) {
         let mut inner = self.core.lock();
         let deadline = inner.handover.poll_deadline();
-        inner.handover.update_state(Instant::now(), key, state);
+        update(&mut inner.handover);
         // States are sent in batches, so only the first update of a batch has to wake the driver.
         let has_new_deadline = inner.handover.poll_deadline() != deadline;
         drop(inner);

@@ -186,6 +186,18 @@ impl Account {
         refusal: &Reason,
         work: impl Future<Output = Result<(), E>> + Unpin,
     ) -> Result<(), E> {
+        self.take_several(1, items, refusal, work).await
+    }
+
+    /// Does the same for a number of batches that share their fate. `items` is the sum of their items.
+    #[doc(hidden)]
+    pub async fn take_several<E: Display>(
+        &self,
+        batches: u64,
+        items: u64,
+        refusal: &Reason,
+        work: impl Future<Output = Result<(), E>> + Unpin,
+    ) -> Result<(), E> {
         let scope = Scope {
             account: self.clone(),
             batch: Some(Batch::default()),
@@ -227,9 +239,9 @@ impl Account {
         } else if items > 0 {
             // A converter may pass the items on later, so they cannot be followed any further.
             let has_arrived = has_arrived || matches!(self.0.flow, Flow::Converts | Flow::Ends);
-            sender.0.batches.fetch_add(1, Relaxed);
+            sender.0.batches.fetch_add(batches, Relaxed);
             if has_arrived {
-                sender.0.arrived_batches.fetch_add(1, Relaxed);
+                sender.0.arrived_batches.fetch_add(batches, Relaxed);
                 sender.with_batch(|batch| batch.has_arrived.store(true, Relaxed));
             }
         }

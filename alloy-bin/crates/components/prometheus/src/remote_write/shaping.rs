@@ -51,7 +51,7 @@ struct Wants {
     metadata: bool,
 }
 
-/// The records of one batch that have been created so far.
+/// The records that have been created so far for the same batches.
 #[derive(Default)]
 pub(super) struct Made(Vec<(Wants, Message, Arc<Vec<Piece>>)>);
 
@@ -80,16 +80,22 @@ impl Shaping {
         }
     }
 
-    /// Converts the batch into records, which are encoded and compressed only once for all
+    /// Returns true if the endpoint has a `write_relabel_config`.
+    pub(super) fn has_rules(&self) -> bool {
+        self.relabeler.is_some()
+    }
+
+    /// Converts the batches into records, which are encoded and compressed only once for all
     /// endpoints with the same requirements.
     pub(super) fn pieces(
         &self,
-        batch: &SampleBatch,
+        batches: &[&SampleBatch],
         message: Message,
         made: &mut Made,
     ) -> Arc<Vec<Piece>> {
         if let Some(relabeler) = &self.relabeler {
-            return Arc::new(self.make(&relabeler.relabel_known(batch, Instant::now()), message));
+            let make = |batch| self.make(&relabeler.relabel_known(batch, Instant::now()), message);
+            return Arc::new(batches.iter().copied().flat_map(make).collect());
         }
         if let Some((.., pieces)) = made
             .0
@@ -98,7 +104,11 @@ impl Shaping {
         {
             return pieces.clone();
         }
-        let pieces = Arc::new(self.make(batch, message));
+        let mut pieces = Vec::with_capacity(batches.len());
+        for batch in batches {
+            pieces.extend(self.make(batch, message));
+        }
+        let pieces = Arc::new(pieces);
         made.0.push((self.wants, message, pieces.clone()));
         pieces
     }

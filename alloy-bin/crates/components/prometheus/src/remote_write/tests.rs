@@ -3,6 +3,7 @@
 
 mod caches;
 mod real;
+mod ticks;
 
 use std::time::Duration;
 
@@ -191,7 +192,7 @@ fn what_an_endpoint_wants_beside_plain_samples_is_encoded_with_and_without_rules
             let arguments = endpoint(&format!("{said}\n{rules}")).expect("it is right");
             let shaping = Shaping::new(&arguments.endpoints[0], &Labels::new([("z", "1")]));
             let mut made = Made::default();
-            let body = &shaping.pieces(&batch, Message::First, &mut made)[0].body;
+            let body = &shaping.pieces(&[&batch], Message::First, &mut made)[0].body;
             let request = WriteRequest::decode(decompress(body).unwrap().as_slice()).unwrap();
             let count = |of: fn(&alloy_testing::messages::TimeSeries) -> usize| {
                 request.timeseries.iter().map(of).sum::<usize>()
@@ -239,7 +240,7 @@ fn a_batch_is_encoded_once_for_all_endpoints_that_want_the_same() {
     let mut places = Vec::new();
     let records = all
         .each_ref()
-        .map(|shaping| shaping.pieces(&batch, Message::First, &mut made));
+        .map(|shaping| shaping.pieces(&[&batch], Message::First, &mut made));
     for pieces in &records {
         assert_eq!(pieces.iter().map(|piece| piece.items).sum::<u32>(), 5);
         places.push((pieces.len(), pieces[0].body.as_ptr()));
@@ -254,7 +255,7 @@ fn a_batch_is_encoded_once_for_all_endpoints_that_want_the_same() {
         5,
         "rules change what is sent, so nobody shares it"
     );
-    let newer = all[0].pieces(&batch, Message::Second, &mut made);
+    let newer = all[0].pieces(&[&batch], Message::Second, &mut made);
     assert!(is_remote_write_2(&newer[0].body) && newer[0].items == 5);
 }
 
@@ -433,10 +434,10 @@ fn known_series_are_encoded_once_and_get_their_new_samples() {
         let known = shaping(more);
         let check = |batch: &SampleBatch| {
             let pieces = known
-                .pieces(batch, Message::First, &mut Made::default())
+                .pieces(&[batch], Message::First, &mut Made::default())
                 .to_vec();
             let expected = shaping(more)
-                .pieces(batch, Message::First, &mut Made::default())
+                .pieces(&[batch], Message::First, &mut Made::default())
                 .to_vec();
             assert_eq!(sent(&pieces), sent(&expected));
             let series = |pieces: &[alloy_delivery::Piece]| {
@@ -453,22 +454,26 @@ fn known_series_are_encoded_once_and_get_their_new_samples() {
         let id = alloy_formats::telemetry::SeriesId::new();
         let mut first = batch(0..1500, 4);
         first.set_series_id(id);
-        let pieces = known.pieces(&first, Message::First, &mut Made::default());
+        let pieces = known.pieces(&[&first], Message::First, &mut Made::default());
         assert_eq!(
             sent(&pieces),
-            sent(&shaping(more).pieces(&batch(0..1500, 4), Message::First, &mut Made::default()))
+            sent(&shaping(more).pieces(
+                &[&batch(0..1500, 4)],
+                Message::First,
+                &mut Made::default()
+            ))
         );
         for turn in 5..7 {
             let expected = batch(0..1500, turn);
             let read = std::sync::Arc::new(move || batch(0..1500, 4));
             let again = SampleBatch::again(3, id, points(&expected), read);
             let pieces = known
-                .pieces(&again, Message::First, &mut Made::default())
+                .pieces(&[&again], Message::First, &mut Made::default())
                 .to_vec();
             assert!(!again.was_read());
             assert_eq!(
                 sent(&pieces),
-                sent(&shaping(more).pieces(&expected, Message::First, &mut Made::default()))
+                sent(&shaping(more).pieces(&[&expected], Message::First, &mut Made::default()))
             );
         }
         check(&batch(0..1600, 7));

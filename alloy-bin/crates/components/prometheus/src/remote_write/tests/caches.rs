@@ -238,7 +238,7 @@ fn check(seed: u64) -> (usize, usize) {
             .for_each(|sample| whole.push_as(sample.labels, &sample));
         // The series of some sources are recognized only by their labels.
         let pieces = cached.pieces(
-            if step % 3 == 2 { &whole } else { &batch },
+            &[if step % 3 == 2 { &whole } else { &batch }],
             message,
             &mut Made::default(),
         );
@@ -261,7 +261,7 @@ fn check(seed: u64) -> (usize, usize) {
         };
         assert_eq!(
             all(&pieces),
-            all(&shaping(index).pieces(&whole, message, &mut Made::default())),
+            all(&shaping(index).pieces(&[&whole], message, &mut Made::default())),
             "{at}"
         );
         for (piece, series) in pieces
@@ -317,7 +317,7 @@ fn targets_with_the_same_series_share_the_memory_of_all_their_records() {
         };
         source.add_series(5000);
         let pieces = shaping.pieces(
-            &source.batch(&mut Random::new(1), 0),
+            &[&source.batch(&mut Random::new(1), 0)],
             Message::First,
             &mut Made::default(),
         );
@@ -356,7 +356,10 @@ fn exemplars_that_come_after_their_samples_are_sent_without_a_sample() {
         );
         for (message, version) in versions {
             let mut sent = Vec::new();
-            for piece in shaping.pieces(&batch, message, &mut Made::default()).iter() {
+            for piece in shaping
+                .pieces(&[&batch], message, &mut Made::default())
+                .iter()
+            {
                 let written = read_remote_write(
                     &decompress(&piece.body).unwrap(),
                     version,
