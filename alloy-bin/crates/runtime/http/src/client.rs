@@ -1,5 +1,6 @@
 //! The HTTP client: sends requests with headers and authorization, and follows redirects.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use alloy_system::internal::BoxFuture;
@@ -44,6 +45,13 @@ struct Client {
     /// True if requests need nothing but their headers, and none of these changes how the connection is used.
     has_plain_requests: bool,
 }
+
+/// The headers that a caller gives to [`HttpClient::download`].
+type Headers = Vec<(HeaderName, HeaderValue)>;
+
+/// The bytes of a GET request without credentials, or nothing if only hyper can send it.
+#[doc(hidden)]
+pub struct KeptRequest(Option<Box<[u8]>>);
 
 /// The part of a first request that is done before [`HttpClient::send_and_follow`] is called.
 #[derive(Default)]
@@ -104,38 +112,59 @@ impl HttpClient {
         self.send_boxed(request, Start::default()).await
     }
 
-    /// Does the same as [`HttpClient::send`] for a GET request with these headers, and takes far less CPU time for usual
-    /// responses.
+    /// Encodes a GET request that will be sent often.
+    #[doc(hidden)]
+    pub fn keep_request(&self, url: &Uri, headers: &Headers) -> KeptRequest {
+        let client = &*self.0;
+        let is_plain = client.has_plain_requests && client.transport.can_download(url);
+        KeptRequest(is_plain.then(|| client.encode_get(url, headers).into()))
+    }
+
+    /// Does the same as [`HttpClient::send`] for a GET request, and takes far less CPU time for usual responses. `kept` is
+    /// this client's request for `url` and `headers`.
     #[doc(hidden)]
     pub fn download<'a>(
         &'a self,
         url: &'a Uri,
-        headers: &'a [(HeaderName, HeaderValue)],
+        headers: &'a (dyn Fn() -> anyhow::Result<Headers> + Sync),
+        kept: &'a KeptRequest,
     ) -> BoxFuture<'a, anyhow::Result<Download>> {
         Box::pin(async move {
-            let (client, mut start) = (&*self.0, Start::default());
-            if client.has_plain_requests && client.transport.can_download(url) {
-                let credentials = match client.authorizer {
-                    Authorizer::None => None,
-                    // The box keeps the futures of all other requests small.
-                    _ => Box::pin(client.authorizer.value()).await?,
-                };
-                let request = client.encode_get(url, headers, credentials.as_ref());
-                match client.transport.download(url, &request).await? {
-                    Begun::Answered(Answer::Usual(download)) => return Ok(download),
-                    Begun::Answered(Answer::Unusual(response)) => {
-                        start.answered = Some((response, credentials));
+            let rest = match &kept.0 {
+                None => self.download_with_hyper(url, headers()?, Start::default()),
+                Some(request) => {
+                    let credentials = match self.0.authorizer {
+                        Authorizer::None => None,
+                        // The box keeps the futures of all other requests small.
+                        _ => Box::pin(self.0.authorizer.value()).await?,
+                    };
+                    let request = with_credentials(request, credentials.as_ref());
+                    let begun = self.0.transport.download(url, &request).await?;
+                    let mut start = Start::default();
+                    match begun {
+                        Begun::Answered(Answer::Usual(download)) => return Ok(download),
+                        Begun::Answered(Answer::Unusual(response)) => {
+                            start.answered = Some((response, credentials));
+                        }
+                        Begun::ForPool(opened) => start.opened = opened,
                     }
-                    Begun::ForPool(opened) => start.opened = opened,
+                    self.download_with_hyper(url, headers()?, start)
                 }
-            }
-            let mut request = Request::new(Bytes::new());
-            *request.uri_mut() = url.clone();
-            for (name, value) in headers {
-                request.headers_mut().insert(name, value.clone());
-            }
-            self.send_boxed(request, start).await.map(Download::of)
+            };
+            rest.await.map(Download::of)
         })
+    }
+
+    fn download_with_hyper(
+        &self,
+        url: &Uri,
+        headers: Headers,
+        start: Start,
+    ) -> BoxFuture<'_, anyhow::Result<Response<Incoming>>> {
+        let mut request = Request::new(Bytes::new());
+        *request.uri_mut() = url.clone();
+        request.headers_mut().extend(headers);
+        self.send_boxed(request, start)
     }
 
     fn send_boxed(
@@ -224,13 +253,8 @@ impl HttpClient {
 }
 
 impl Client {
-    /// Returns the bytes of a GET request, with the headers that [`HttpClient::send`] would give it.
-    fn encode_get(
-        &self,
-        url: &Uri,
-        headers: &[(HeaderName, HeaderValue)],
-        credentials: Option<&HeaderValue>,
-    ) -> Vec<u8> {
+    /// Returns the bytes of a GET request, with the headers that [`HttpClient::send`] would give it apart from credentials.
+    fn encode_get(&self, url: &Uri, headers: &Headers) -> Vec<u8> {
         let mut request = Vec::with_capacity(REQUEST_BYTES);
         let mut add = |parts: &[&[u8]]| {
             for part in parts {
@@ -254,20 +278,30 @@ impl Client {
             }
             add(&[b"\r\n"]);
         }
-        let (user_agent, authorization) = (header::USER_AGENT, header::AUTHORIZATION);
+        let user_agent = header::USER_AGENT;
+        let has_credentials = !matches!(self.authorizer, Authorizer::None);
         let given = headers.iter().map(|(name, value)| (name, value));
         let all = given
             .chain([(&user_agent, &USER_AGENT)])
             .filter(|(name, _)| !self.headers.contains_key(*name))
             .chain(&self.headers)
-            .filter(|(name, _)| credentials.is_none() || **name != authorization)
-            .chain(credentials.map(|value| (&authorization, value)));
+            .filter(|(name, _)| !has_credentials || **name != header::AUTHORIZATION);
         for (name, value) in all {
             add(&[name.as_ref(), b": ", value.as_bytes(), b"\r\n"]);
         }
         add(&[b"\r\n"]);
         request
     }
+}
+
+/// Adds the `Authorization` header before the empty line that ends a request.
+fn with_credentials<'r>(request: &'r [u8], credentials: Option<&HeaderValue>) -> Cow<'r, [u8]> {
+    let Some(value) = credentials else {
+        return request.into();
+    };
+    let head = &request[..request.len() - "\r\n".len()];
+    let parts = [head, b"authorization: ", value.as_bytes(), b"\r\n\r\n"];
+    parts.concat().into()
 }
 
 /// The `Authorization` header of a request, and the client that has sent it.

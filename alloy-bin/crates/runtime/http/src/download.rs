@@ -3,6 +3,10 @@
 //! A usual response (`usual.rs`) is read straight from its socket. At the first unusual byte, hyper gets the socket and what
 //! was read from it, so no request is sent twice.
 
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::{Context as Turn, Poll, ready};
+
 use anyhow::{Context, bail};
 use bytes::Bytes;
 use http::uri::Authority;
@@ -16,7 +20,7 @@ use super::sockets::Sockets;
 use super::stream::Stream;
 use super::usual::{Framing, Head, Step};
 
-/// The most bytes of one read. The buffer exists only during a request. The allocator caches many buffers of up to this size.
+/// The most bytes of one read. The buffer exists only during a response. The allocator caches many buffers of up to this size.
 const BUFFER_BYTES: usize = 14 << 10;
 /// The head that lets hyper continue a body at the start of a chunk.
 const CHUNKED_HEAD: &[u8] = b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n";
@@ -64,14 +68,13 @@ impl Download {
         mut stream: Stream,
         request: &[u8],
     ) -> anyhow::Result<Answer> {
-        let mut buffer = Vec::with_capacity(BUFFER_BYTES);
         let exchange = async {
             let mut io = TokioIo::new(&mut stream);
             io.write_all(request).await?;
             io.flush().await?;
-            io.read_buf(&mut buffer).await
+            poll_fn(|turn| poll_first_bytes(&mut io, turn)).await
         };
-        exchange.await.context("connection error")?;
+        let buffer = exchange.await.context("connection error")?;
         let Some(head) = Head::parse(&buffer) else {
             let response = sockets.continue_with_hyper(server, stream, buffer);
             return response.await.map(Answer::Unusual);
@@ -165,6 +168,16 @@ impl UsualBody {
             }
         }
     }
+}
+
+/// Reads the start of a response. A request that waits has no buffer, so the requests of a tick use the same memory.
+fn poll_first_bytes(
+    io: &mut TokioIo<&mut Stream>,
+    turn: &mut Turn<'_>,
+) -> Poll<std::io::Result<Vec<u8>>> {
+    let mut buffer = Vec::with_capacity(BUFFER_BYTES);
+    ready!(pin!(io.read_buf(&mut buffer)).poll(turn))?;
+    Poll::Ready(Ok(buffer))
 }
 
 fn text(value: &[u8]) -> Option<String> {

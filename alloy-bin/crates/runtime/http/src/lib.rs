@@ -67,6 +67,8 @@ mod watched;
 
 pub use authorities::{Authorities, CertificateNeeded};
 pub use aws::AwsOptions;
+#[doc(hidden)]
+pub use client::KeptRequest;
 pub use client::{HttpClient, escape, is_redirected, parse_url, read};
 #[cfg(feature = "cloud")]
 #[doc(hidden)]

@@ -119,7 +119,8 @@ impl<'a> Body<'a> {
         failure.map_or(Ok(()), Err)
     }
 
-    fn stated_bytes(&self) -> usize {
+    /// Returns the size that the page claims to have when it is decompressed.
+    pub(super) fn stated_bytes(&self) -> usize {
         if self.gzip_limit.is_some() {
             stated_length(self.bytes)
         } else {

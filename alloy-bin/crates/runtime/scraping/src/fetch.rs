@@ -8,8 +8,8 @@ use http::{HeaderName, HeaderValue, StatusCode, Uri, header};
 
 use super::body::{Body, Costs, LIGHT_BYTES};
 use super::in_flight::{Budget, InFlight};
-use alloy_http::HttpClient;
 use alloy_http::internal::explain_bad_request;
+use alloy_http::{HttpClient, KeptRequest};
 use alloy_system::memory::{self, Reservation};
 
 /// The highest factor by which the buffer of a page grows at once, on the way to the size of the last page.
@@ -80,34 +80,54 @@ impl Fetched {
         last_samples: usize,
         mut read: impl FnMut(&mut Body<'_>) -> anyhow::Result<R>,
     ) -> anyhow::Result<(R, Reservation)> {
-        let is_protobuf = self
-            .content_type
-            .as_ref()
-            .is_some_and(|kind| kind.contains("protobuf"));
-        let costs = Costs {
-            is_protobuf,
-            label_bytes,
-            last_samples,
-        };
-        let body = || {
-            if self.is_gzip {
-                Body::gzip(&self.body, self.limit)
-            } else {
-                Body::plain(&self.body)
-            }
-        };
+        let costs = self.costs(label_bytes, last_samples);
         let mut memory =
             reservation(self.patience).at_most(self.memory.bytes_max() - self.memory.bytes());
-        if body().seems_heavy(costs) {
+        if self.body().seems_heavy(costs) {
             memory.make_heavy();
         }
-        let decode = |memory: &mut Reservation| read(&mut body().within(memory, costs)?);
+        let decode = |memory: &mut Reservation| read(&mut self.body().within(memory, costs)?);
         match (memory.decode(decode).await, &self.unknown_encoding) {
             (Ok(result), _) => Ok((result, memory)),
             (Err(error), Some(name)) => Err(as_page_error(error).context(format!(
                 "the page has the Content-Encoding {name:?}, which the agent cannot decode; let the target answer with gzip or without compression"
             ))),
             (Err(error), None) => Err(as_page_error(error)),
+        }
+    }
+
+    /// Does the same without waiting, for a page whose samples take at most `bytes_max`. `None`: it is larger, the memory is
+    /// not free, or `read` has failed.
+    pub(super) fn with_small_page<R>(
+        &self,
+        label_bytes: usize,
+        bytes_max: usize,
+        read: impl FnOnce(&mut Body<'_>) -> anyhow::Result<R>,
+    ) -> Option<(R, Reservation)> {
+        let bytes_max = bytes_max.min(self.memory.bytes_max() - self.memory.bytes());
+        let (body, mut memory) = (self.body(), reservation(Duration::ZERO).at_most(bytes_max));
+        if body.stated_bytes() >= bytes_max.min(self.limit) {
+            return None;
+        }
+        let mut body = body.within(&mut memory, self.costs(label_bytes, 0)).ok()?;
+        let result = read(&mut body).ok()?;
+        Some((result, memory))
+    }
+
+    fn costs(&self, label_bytes: usize, last_samples: usize) -> Costs {
+        let content_type = self.content_type.as_ref();
+        Costs {
+            is_protobuf: content_type.is_some_and(|kind| kind.contains("protobuf")),
+            label_bytes,
+            last_samples,
+        }
+    }
+
+    fn body(&self) -> Body<'_> {
+        if self.is_gzip {
+            Body::gzip(&self.body, self.limit)
+        } else {
+            Body::plain(&self.body)
         }
     }
 }
@@ -146,47 +166,33 @@ impl Fetcher {
 
     /// Gets the page. The error is a human-readable text.
     pub async fn fetch(&self, url: &Uri, accept: &str, limits: &Limits) -> anyhow::Result<Fetched> {
-        self.fetch_again(url, accept, limits, 0).await
+        let kept = self.keep_request(url, accept, limits)?;
+        let getting = self.get(url, accept, limits, &kept, 0);
+        in_time(limits, Duration::ZERO, getting).await?
     }
 
-    /// Does the same for a target whose last page had this number of [`Fetched::received_bytes`].
-    pub(super) async fn fetch_again(
+    /// Encodes a request for [`Fetcher::get`].
+    pub(super) fn keep_request(
         &self,
         url: &Uri,
         accept: &str,
         limits: &Limits,
-        last_bytes: usize,
-    ) -> anyhow::Result<Fetched> {
-        let get = std::pin::pin!(self.get(url, accept, limits, last_bytes));
-        match tokio::time::timeout(limits.timeout, get).await {
-            Ok(result) => result,
-            Err(_) => bail!(
-                "no complete answer within {:?} (scrape_timeout)",
-                limits.timeout
-            ),
-        }
+    ) -> anyhow::Result<KeptRequest> {
+        Ok(self.http.keep_request(url, &headers(accept, limits)?))
     }
 
-    async fn get(
+    /// Gets the page without a timeout. `last_bytes` are the [`Fetched::received_bytes`] of the target's last page.
+    pub(super) async fn get(
         &self,
         url: &Uri,
         accept: &str,
         limits: &Limits,
+        kept: &KeptRequest,
         last_bytes: usize,
     ) -> anyhow::Result<Fetched> {
-        let encoding = match limits.compression {
-            Compression::Gzip => "gzip",
-            Compression::Identity => "identity",
-        };
-        let timeout = HeaderValue::from_str(&limits.timeout.as_secs_f64().to_string())?;
-        let headers = [
-            (header::ACCEPT, HeaderValue::from_str(accept)?),
-            (header::ACCEPT_ENCODING, HeaderValue::from_static(encoding)),
-            (TIMEOUT_HEADER.clone(), timeout),
-        ];
         let mut response = self
             .http
-            .download(url, &headers)
+            .download(url, &|| headers(accept, limits), kept)
             .await
             .context("cannot ask the target")?;
         if response.status == StatusCode::BAD_REQUEST {
@@ -252,6 +258,30 @@ impl Fetcher {
             _in_flight: in_flight,
         })
     }
+}
+
+/// Waits for an answer until the timeout of a request that began `passed` ago.
+pub(super) async fn in_time<T>(
+    limits: &Limits,
+    passed: Duration,
+    answer: impl Future<Output = T>,
+) -> anyhow::Result<T> {
+    let timeout = limits.timeout;
+    let answer = tokio::time::timeout(timeout.saturating_sub(passed), answer).await;
+    answer.map_err(|_| anyhow!("no complete answer within {timeout:?} (scrape_timeout)"))
+}
+
+fn headers(accept: &str, limits: &Limits) -> anyhow::Result<Vec<(HeaderName, HeaderValue)>> {
+    let encoding = match limits.compression {
+        Compression::Gzip => "gzip",
+        Compression::Identity => "identity",
+    };
+    let timeout = HeaderValue::from_str(&limits.timeout.as_secs_f64().to_string())?;
+    Ok(vec![
+        (header::ACCEPT, HeaderValue::from_str(accept)?),
+        (header::ACCEPT_ENCODING, HeaderValue::from_static(encoding)),
+        (TIMEOUT_HEADER.clone(), timeout),
+    ])
 }
 
 #[cfg(test)]

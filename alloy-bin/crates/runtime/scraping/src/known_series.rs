@@ -141,6 +141,11 @@ impl KnownSeries {
         OwedMarkers::add(&mut self.owed, refused);
     }
 
+    /// Returns true if receivers have refused markers that are not sent yet.
+    pub(super) fn owes_markers(&self) -> bool {
+        self.owed.is_some()
+    }
+
     /// Moves these markers to `markers`, except for those of series that the `newest` batch has.
     pub(super) fn add_owed_markers(
         &mut self,

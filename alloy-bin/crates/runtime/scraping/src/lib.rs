@@ -7,7 +7,8 @@
 //! | `spec.rs` | a target's labels -> its URL and the labels of its samples |
 //! | `slots.rs` | the times of the scrapes: a pure function of the target's key |
 //! | `schedule.rs` | the choice of the next slot, on a clock that may be set |
-//! | `tick.rs` | scrapes that begin together, and pass their samples on together |
+//! | `scrape_loop.rs`, `waiting.rs` | the task that has a component's waiting targets |
+//! | `tick.rs` | scrapes that are due together, in one task |
 //! | `slot_file.rs` | the last slot of each target, for a restart |
 //! | `fetch.rs` | one GET request with limits |
 //! | `metrics.rs` | metrics |
@@ -25,7 +26,7 @@
 //! | `shape.rs` | the order of a series' labels, computed once for many series |
 //! | `settings.rs` | how the targets of a component are scraped, and the series that the agent adds |
 //! | `shared_target.rs` | the results that a stalled or cut-off member must not write |
-//! | `target.rs` | the main loop of a target: slot after slot |
+//! | `target.rs` | a target and its scrapes, slot after slot |
 //! | `target_labels.rs` | the labels that all samples of a target get |
 //!
 //! Invariant: the code for one target knows no configuration; `scraper.rs` decides which targets
@@ -46,6 +47,7 @@ mod owed_markers;
 mod page;
 mod policy;
 mod schedule;
+mod scrape_loop;
 pub mod scraper;
 mod series_rules;
 mod settings;
@@ -57,6 +59,7 @@ mod spec;
 mod target;
 mod target_labels;
 mod tick;
+mod waiting;
 
 pub use fetch::{Compression, Fetcher, Limits};
 pub use metrics::{ScrapeMetrics, ScrapeMetrics as ScrapeFigures};
@@ -68,7 +71,6 @@ pub use settings::Settings;
 pub use slot_file::SlotFile;
 pub use slots::{Begin, Slots};
 pub use spec::{Common, Spec, SpecError, UrlError};
-pub(crate) use target::live_with;
 pub use target::{Before, Ended, Outcome, Series, can_scrape, live};
 pub use target_labels::TargetLabels;
 

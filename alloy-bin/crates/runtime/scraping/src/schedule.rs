@@ -1,15 +1,10 @@
-//! Decides when an owner takes a target's next slot. The clocks are read again from time to time,
-//! because the wall clock may be set during the wait.
+//! Decides when an owner takes a target's next slot, on a wall clock that may be set during the wait.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use nix::time::ClockId;
 
 use super::slots::{Begin, Slots};
-
-/// The longest time between two readings of the clocks during a wait, so that a change of the wall
-/// clock is noticed.
-const LOOK_AGAIN: Duration = Duration::from_secs(10);
 
 /// The wall clock, and a clock that cannot be set.
 #[derive(Debug, Clone, Copy)]
@@ -60,7 +55,7 @@ pub(super) struct Schedule {
 /// The next action of an owner.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// Wait for this time, then read the clocks again.
+    /// Wait for this time, or until the wall clock is set.
     Wait(Duration),
     /// Take a slot now.
     Take(DueSlot),
@@ -108,7 +103,7 @@ impl Schedule {
             self.slots.begins_ms(slot_ms)
         };
         match u64::try_from(begins_ms - now.wall_ms) {
-            Ok(left_ms @ 1..) => Step::Wait(Duration::from_millis(left_ms).min(LOOK_AGAIN)),
+            Ok(left_ms @ 1..) => Step::Wait(Duration::from_millis(left_ms)),
             _ => {
                 let time_ms = self.slots.sample_time(slot_ms, now.wall_ms);
                 Step::Take(DueSlot {
@@ -188,7 +183,8 @@ mod tests {
                 start.wall_ms + running_ms + asleep_ms + if is_later { set_ms } else { 0 };
             let now = Clocks { wall_ms, uptime_ms };
             match schedule.look(now) {
-                Step::Wait(wait) => running_ms += wait.as_millis() as i64,
+                // The loop looks at the clocks every ten seconds.
+                Step::Wait(wait) => running_ms += wait.as_millis().min(10_000) as i64,
                 Step::Take(due) => {
                     schedule.done(due.slot_ms, now);
                     due_slots.push((running_ms, due));

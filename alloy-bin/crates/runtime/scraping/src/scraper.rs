@@ -9,6 +9,7 @@
 //! | `table.rs`, `listed.rs`, `updates.rs` | the targets of all jobs, and how changes reach them and the cluster |
 //! | `shown_labels.rs` | the labels of targets while pages show them |
 //! | `additions.rs`, `successors.rs`, `removals.rs`, `farewells.rs` | targets that come back, replace another, or end |
+//! | `taken_slots.rs` | the slots of a tick -> the owners, the file of slots, and the pages |
 //! | `renames.rs` | targets that another component goes on with |
 //! | `copies.rs`, `fallback.rs` | the targets of a member that dies or cannot reach them |
 
@@ -27,6 +28,7 @@ mod renames;
 mod shown_labels;
 mod successors;
 pub(crate) mod table;
+mod taken_slots;
 mod updates;
 
 use std::collections::HashMap;
@@ -38,12 +40,13 @@ use std::time::Duration;
 use anyhow::Context as _;
 use bytes::Bytes;
 use tokio::sync::Notify;
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::JoinSet;
+use tokio::task::coop::consume_budget;
 use tokio_util::sync::CancellationToken;
 
 use self::additions::Additions;
 use self::copies::Copies;
-use self::fallback::{Failures, Fallback};
+use self::fallback::Fallback;
 use self::farewells::Farewells;
 use self::listed::Listed;
 pub use self::options::{Clustering, Options};
@@ -52,15 +55,17 @@ use self::removals::Removals;
 use self::renames::Heir;
 use self::shown_labels::ShownLabels;
 use self::successors::Successors;
+use self::taken_slots::TakenSlots;
 use self::updates::{Current, lock};
-use crate::known_series::KnownSeries;
+use crate::scrape_loop::{Run, ScrapeLoop};
 use crate::slots::Slots;
-use crate::{Before, Ended, Fetcher, Outcome, ScrapeMetrics, Series, Settings, SlotFile, Spec};
-use alloy_component::{Account, ConsumeError, Context, Fanout, Removal};
+use crate::target::Setup;
+use crate::{Before, Ended, Fetcher, ScrapeMetrics, Series, Settings, SlotFile, Spec};
+use alloy_component::{Account, Context, Fanout, Removal};
 use alloy_formats::telemetry::{Page, SampleBatch, write_metrics};
 use alloy_http::HttpClient;
-use alloy_ownership::{Fact, Origin, Shard, Sharing, Turn, ZoneLabels};
-use alloy_system::internal::{Attempts, BoxFuture, SCRAPES};
+use alloy_ownership::{Origin, Shard, Sharing, Turn, ZoneLabels};
+use alloy_system::internal::BoxFuture;
 
 /// The targets of one component.
 pub struct Scraper {
@@ -213,12 +218,16 @@ impl Scraper {
 
     async fn scrape_share(&self, stop: CancellationToken) {
         renames::wait_for_removed().await;
+        let taken_slots = TakenSlots::new(self);
+        let scrape_loop = ScrapeLoop::spawn(move |slots| taken_slots.note(slots));
         let mut targets: HashMap<u64, RunningTarget> = HashMap::new();
         let mut stopping = JoinSet::new();
         // Stopped targets wait for a flush before they are released. One flush serves all that are waiting.
         let (mut stopped, mut flushing) = (Vec::<(u64, Option<Ended>)>::new(), JoinSet::new());
         let (mut fallback, mut successors) = (Fallback::new(self), Successors::default());
         loop {
+            // The loop of the scrapes may wait for this thread, and thousands of turns can be ready at once.
+            consume_budget().await;
             self.running.store(targets.len(), Ordering::Relaxed);
             if flushing.is_empty() && !stopped.is_empty() {
                 let (receivers, stopped) = (self.receivers(), std::mem::take(&mut stopped));
@@ -235,24 +244,24 @@ impl Scraper {
             tokio::select! {
                 () = stop.cancelled() => break,
                 () = self.replanned.notified() => {
-                    self.follow(&mut targets, &mut successors).await;
+                    self.follow(&scrape_loop, &mut targets, &mut successors).await;
                 }
                 turn = self.shard.next() => {
                     // The turn may come from a plan whose notification has not been seen yet.
-                    self.follow(&mut targets, &mut successors).await;
+                    self.follow(&scrape_loop, &mut targets, &mut successors).await;
                     match turn {
                         Turn::Start { key, state, origin } => {
                             let inherited = self.inherit(key, state, origin);
                             let states = std::iter::once(inherited).chain(successors.take(key));
                             let before = states.max_by_key(|before| before.done_ms);
-                            self.begin(&mut targets, key, before.unwrap_or_default());
+                            self.begin(&scrape_loop, &mut targets, key, before.unwrap_or_default());
                         }
                         Turn::Stop { key } => match targets.remove(&key) {
                             Some(running) => {
-                                running.stop.cancel();
+                                running.run.stop();
                                 // A late copy of the previous owner must not end the series a second time.
                                 self.take_copy(key);
-                                stopping.spawn(alloy_component::inherit(async move { (key, ended(running.task.await)) }));
+                                stopping.spawn(alloy_component::inherit(async move { (key, running.run.ended().await) }));
                             }
                             None => self.shard.stopped(key, None),
                         },
@@ -270,14 +279,15 @@ impl Scraper {
                 Some(flushed) = flushing.join_next() => for (key, ended) in flushed.unwrap_or_default() {
                     self.moved.fetch_add(u64::from(self.is_listed(key)), Ordering::Relaxed);
                     self.finish(key, ended).await;
+                    consume_budget().await;
                 },
             }
         }
-        targets.values().for_each(|running| running.stop.cancel());
+        targets.values().for_each(|running| running.run.stop());
         for (key, running) in targets {
             let is_removed = self.removal.is_announced();
             let heir = is_removed.then(|| Heir::of(key, &running)).flatten();
-            match (ended(running.task.await), heir) {
+            match (running.run.ended().await, heir) {
                 (Some(ended), Some(heir)) => heir.inherit(key, ended.last_slot_ms),
                 (Some(mut ended), None) if is_removed => self.end_series(key, &mut ended).await,
                 _ => {}
@@ -365,21 +375,28 @@ impl Scraper {
     }
 
     /// Starts scraping a target, if the plan still contains it.
-    fn begin(&self, targets: &mut HashMap<u64, RunningTarget>, key: u64, before: Before) {
+    fn begin(
+        &self,
+        scrape_loop: &ScrapeLoop,
+        targets: &mut HashMap<u64, RunningTarget>,
+        key: u64,
+        before: Before,
+    ) {
         let fallback = self.current().fallback;
         let Some((spec, way)) = self.resolve(key) else {
             // The target was removed in the meantime: the shard will ask to stop it, and gets its
             // answer then.
             return;
         };
-        let stop = CancellationToken::new();
-        let keeper = (self.sharing == Sharing::Clustered).then(|| self.shard.keeper());
-        let shared = (
-            way.fetcher.clone(),
-            way.receivers.clone(),
-            self.metrics.clone(),
-            keeper,
-        );
+        let setup = Setup {
+            spec: spec.clone(),
+            settings: way.settings.clone(),
+            fetcher: way.fetcher.clone(),
+            receivers: way.receivers.clone(),
+            metrics: self.metrics.clone(),
+            keeper: (self.sharing == Sharing::Clustered).then(|| self.shard.keeper()),
+            stop: CancellationToken::new(),
+        };
         let done_ms = before
             .done_ms
             .or_else(|| self.slot_of_last_run(key, &way.settings));
@@ -402,70 +419,23 @@ impl Scraper {
             self.additions().due_after_ms(key, slots, crate::now_ms())
         });
         let before = Before { done_ms, ..before };
-        let (keep, slots) = (self.shard.keeper(), self.slots.clone());
-        let failures = fallback.map(|_| Failures::new(key, self.shard.keeper(), spec.name.clone()));
-        let (interval, own_series) = (way.settings.interval, way.settings.own_series().len());
-        let copies = self.copies.clone();
-        let account = self.account.clone();
-        let taken = move |slot_ms: i64,
-                          Outcome {
-                              error,
-                              duration,
-                              samples,
-                          }: Outcome,
-                          refusal: Option<ConsumeError>,
-                          series: &KnownSeries| {
-            keep.update_state(key, encode(slot_ms, &[]));
-            if let Some(copies) = &copies {
-                copies.note(key, series);
-            }
-            keep.note_samples(key, samples + own_series, interval);
-            account
-                .counts()
-                .add_attempts(SCRAPES, Attempts::one(error.is_none()));
-            if refusal.is_some() {
-                keep.report_refusal();
-            } else if let Some(failures) = &failures {
-                failures.note(error.is_none());
-            }
-            let (duration_ms, samples) = (Some(duration.as_millis() as u64), Some(samples as u64));
-            keep.note_fact(
-                key,
-                Fact {
-                    last_ms: slot_ms,
-                    error,
-                    duration_ms,
-                    samples,
-                    seconds: 0,
-                },
-            );
-            slots.stage(key, slot_ms);
-            write_slots(slots.clone())
+        let running = RunningTarget {
+            run: scrape_loop.start(setup, before),
+            spec,
+            way,
+            falls_back: fallback.is_some(),
         };
-        let scraping = crate::live_with(
-            spec.clone(),
-            way.settings.clone(),
-            shared,
-            before,
-            taken,
-            stop.clone(),
-        );
-        let falls_back = fallback.is_some();
-        targets.insert(
-            key,
-            RunningTarget {
-                task: alloy_component::spawn(alloy_component::essential(scraping)),
-                stop,
-                spec,
-                way,
-                falls_back,
-            },
-        );
+        targets.insert(key, running);
     }
 
     /// Applies the changes of targets and arguments to the running targets: those whose page, pace or receivers have
     /// changed are started again.
-    async fn follow(&self, targets: &mut HashMap<u64, RunningTarget>, successors: &mut Successors) {
+    async fn follow(
+        &self,
+        scrape_loop: &ScrapeLoop,
+        targets: &mut HashMap<u64, RunningTarget>,
+        successors: &mut Successors,
+    ) {
         let touched = std::mem::take(&mut self.current().touched);
         successors.follow(self, &touched, targets).await;
         let falls_back = self.current().fallback.is_some();
@@ -482,19 +452,22 @@ impl Scraper {
             if !has_same_page || !way.is_as(&running.way) || falls_back != running.falls_back {
                 changed.push(key);
             }
-            tokio::task::coop::consume_budget().await;
+            consume_budget().await;
         }
         for key in &changed {
-            targets[key].stop.cancel();
+            targets[key].run.stop();
         }
         for key in changed {
             let Some(running) = targets.remove(&key) else {
                 continue;
             };
-            let before = ended(running.task.await)
+            let before = running
+                .run
+                .ended()
+                .await
                 .map(Ended::into_before)
                 .unwrap_or_default();
-            self.begin(targets, key, before);
+            self.begin(scrape_loop, targets, key, before);
         }
     }
 
@@ -595,28 +568,12 @@ fn open_slots(storage: &Path) -> anyhow::Result<Arc<SlotFile>> {
     })?))
 }
 
-/// Writes the staged slots. The other targets that are ready stage theirs first, so that one write serves all.
-async fn write_slots(slots: Arc<SlotFile>) {
-    tokio::task::yield_now().await;
-    if let Err(error) = slots.write_staged() {
-        tracing::debug!(%error, "cannot note a slot; a restart will wait for the target's next one");
-    }
-}
-
 /// A target that this member scrapes.
 struct RunningTarget {
-    task: JoinHandle<Ended>,
-    stop: CancellationToken,
+    run: Run,
     spec: Arc<Spec>,
     way: Arc<Way>,
     falls_back: bool,
-}
-
-/// Returns the final state of a target. If its task has panicked, there is no state to hand over.
-fn ended(result: Result<Ended, tokio::task::JoinError>) -> Option<Ended> {
-    result
-        .inspect_err(|error| tracing::error!(%error, "a target's task has failed"))
-        .ok()
 }
 
 /// Encodes a target's state for its next owner: the last slot that was taken, and the series of

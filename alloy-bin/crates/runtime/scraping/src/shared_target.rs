@@ -80,6 +80,17 @@ impl SharedTarget {
         self.was_replaced
     }
 
+    /// Does the same as [`SharedTarget::check_success`] for a member that is in contact with the others. Returns false, and
+    /// changes nothing, if the success needs that check.
+    pub(super) fn accept_usual_success(&mut self, started: Instant) -> bool {
+        let is_usual =
+            !self.was_replaced && !self.keeper.is_cut_off_from_several() && self.may_act();
+        if is_usual {
+            (self.has_failed, self.reached) = (false, Some(started));
+        }
+        is_usual
+    }
+
     /// Checks a success. If a member that is cut off could not reach the target until now, its network may be back. So
     /// this waits a moment for the members that have scraped the target meanwhile.
     pub(super) async fn check_success(&mut self, started: Instant) -> Result<(), Discard> {

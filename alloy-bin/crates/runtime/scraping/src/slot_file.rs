@@ -12,12 +12,13 @@
 //! process. After power loss an entry may be too old, and its next slot is then taken twice, with
 //! the same time. In a cluster the other members know the correct slot, and are asked first.
 //!
-//! Targets get their places in the order of their first scrapes. So those of one tick are usually
-//! neighbours, and share one write.
+//! The file's content is in memory too, so the entries of a tick share one write with those between them. Targets get
+//! their places in the order of their first scrapes, so those of one tick are usually close to each other.
 
 use std::collections::HashMap;
 use std::fs::File;
 use std::io;
+use std::ops::RangeInclusive;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard};
@@ -27,6 +28,8 @@ use alloy_system::storage;
 const ENTRY_BYTES: usize = 24;
 /// Maximum number of entries (24 MiB). Further targets wait for their next slot after a restart.
 const ENTRIES_MAX: usize = 1 << 20;
+/// The longest distance between two entries of one write. So it changes no page of memory that has none of them.
+const DISTANCE_MAX: usize = 4096 / ENTRY_BYTES;
 
 /// The file, and the position of each target in it.
 #[derive(Debug)]
@@ -40,9 +43,8 @@ pub struct SlotFile {
 struct Places {
     of: HashMap<u64, usize>,
     free: Vec<usize>,
-    end: usize,
-    /// The entries that wait for their write, with their places.
-    staged: Vec<(usize, [u8; ENTRY_BYTES])>,
+    /// The content of the file.
+    entries: Vec<[u8; ENTRY_BYTES]>,
 }
 
 impl SlotFile {
@@ -60,7 +62,7 @@ impl SlotFile {
             .truncate(false)
             .open(path)?;
         let mut places = Places {
-            end: bytes.len() / ENTRY_BYTES,
+            entries: bytes.as_chunks().0.to_vec(),
             ..Places::default()
         };
         let mut slots_of_last_run = HashMap::new();
@@ -93,29 +95,23 @@ impl SlotFile {
 
     /// Saves that the target's slot is taken.
     pub fn note(&self, key: u64, slot_ms: i64) -> io::Result<()> {
-        self.stage(key, slot_ms);
-        self.write_staged()
+        self.note_all([(key, slot_ms)])
     }
 
-    /// Notes that the target's slot is taken. [`SlotFile::write_staged`] saves it.
-    pub(crate) fn stage(&self, key: u64, slot_ms: i64) {
-        let mut places = self.places();
-        if let Some(place) = places.find_or_add(key) {
-            places.staged.push((place, encode(key, slot_ms)));
-        }
-    }
-
-    /// Saves the staged slots of all targets. Entries that cannot be written are discarded.
-    pub(crate) fn write_staged(&self) -> io::Result<()> {
+    /// Does the same for several targets.
+    pub(crate) fn note_all(&self, slots: impl IntoIterator<Item = (u64, i64)>) -> io::Result<()> {
         // The lock is held during the writes, so that an entry never overtakes a newer one.
-        let mut places = self.places();
-        let mut staged = std::mem::take(&mut places.staged);
-        staged.sort_by_key(|(place, _)| *place);
+        let (mut places, mut changed) = (self.places(), Vec::new());
+        for (key, slot_ms) in slots {
+            if let Some(place) = places.find_or_add(key) {
+                places.entries[place] = encode(key, slot_ms);
+                changed.push(place);
+            }
+        }
+        changed.sort_unstable();
         let mut result = Ok(());
-        for run in staged.chunk_by(|one, next| one.0 + 1 == next.0) {
-            let entries: Vec<_> = run.iter().map(|(_, entry)| *entry).collect();
-            let offset = (run[0].0 * ENTRY_BYTES) as u64;
-            result = result.and(self.file.write_all_at(entries.as_flattened(), offset));
+        for run in changed.chunk_by(|one, next| next - one <= DISTANCE_MAX) {
+            result = result.and(self.write(&places, run[0]..=run[run.len() - 1]));
         }
         result
     }
@@ -126,10 +122,15 @@ impl SlotFile {
         let Some(place) = places.of.remove(&key) else {
             return Ok(());
         };
-        places.staged.retain(|(staged, _)| *staged != place);
         places.free.push(place);
-        self.file
-            .write_all_at(&[0; ENTRY_BYTES], (place * ENTRY_BYTES) as u64)
+        places.entries[place] = [0; ENTRY_BYTES];
+        self.write(&places, place..=place)
+    }
+
+    fn write(&self, places: &Places, range: RangeInclusive<usize>) -> io::Result<()> {
+        let offset = (range.start() * ENTRY_BYTES) as u64;
+        let bytes = places.entries[range].as_flattened();
+        self.file.write_all_at(bytes, offset)
     }
 
     fn places(&self) -> MutexGuard<'_, Places> {
@@ -142,11 +143,11 @@ impl Places {
         if let Some(place) = self.of.get(&key) {
             return Some(*place);
         }
-        let place = self.free.pop().or_else(|| {
-            let end = self.end;
-            self.end += usize::from(end < ENTRIES_MAX);
-            (end < ENTRIES_MAX).then_some(end)
-        })?;
+        if self.free.is_empty() && self.entries.len() < ENTRIES_MAX {
+            self.free.push(self.entries.len());
+            self.entries.push([0; ENTRY_BYTES]);
+        }
+        let place = self.free.pop()?;
         self.of.insert(key, place);
         Some(place)
     }
@@ -251,20 +252,30 @@ mod tests {
     }
 
     #[test]
-    fn staged_slots_are_written_to_their_own_places() {
+    fn the_slots_of_a_tick_are_written_to_their_own_places() {
         let folder = tempfile::tempdir().unwrap();
         let first = SlotFile::open(folder.path(), 0, LONG).unwrap();
-        (1..=6).for_each(|key| first.note(key, 10).unwrap());
-        for (key, slot_ms) in [(5, 25), (2, 21), (1, 20), (6, 26), (2, 22), (4, 24)] {
-            first.stage(key, slot_ms);
-        }
-        first.forget(6).unwrap();
-        first.write_staged().unwrap();
+        first.note_all((1..=1000).map(|key| (key, 10))).unwrap();
+        first.forget(4).unwrap();
+        let tick = [(900, 29), (5, 25), (2, 21), (1, 20), (2, 22)];
+        first.note_all(tick).unwrap();
         let second = SlotFile::open(folder.path(), 100, LONG).unwrap();
         assert_eq!(
-            [1, 2, 3, 4, 5, 6].map(|key| second.last_life(key)),
-            [Some(20), Some(22), Some(10), Some(24), Some(25), None]
+            [1, 2, 3, 4, 5, 6, 900].map(|key| second.last_life(key)),
+            [
+                Some(20),
+                Some(22),
+                Some(10),
+                None,
+                Some(25),
+                Some(10),
+                Some(29)
+            ]
         );
+        // The entries between two new ones are still those of the last run.
+        second.note_all([(1, 30), (6, 36)]).unwrap();
+        let third = SlotFile::open(folder.path(), 100, LONG).unwrap();
+        assert_eq!([5, 6].map(|key| third.last_life(key)), [Some(25), Some(36)]);
     }
 
     #[test]

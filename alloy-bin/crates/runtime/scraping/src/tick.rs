@@ -1,120 +1,155 @@
-//! Scrapes that begin together pass their samples on together. So a WAL writes once for all of them, and its thread is
-//! woken once.
+//! Scrapes that are due at the same time, in one task. All requests are sent, then all pages are read, and then the samples
+//! are passed on together. So a tick has one timer, one write to each WAL, one to the file of slots, and one update of the
+//! owners.
 //!
-//! Only targets whose last scrape was quick take part. A scrape waits after its page is read, so the wait changes neither
-//! its time nor its duration.
+//! A target takes part only if its last scrape was quick and small. A scrape that is late, large or failing this time leaves
+//! the tick for a task of its own. The others have waited for it at most once, which changes neither their times nor their
+//! durations.
 
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout_at};
-use tokio_util::sync::{CancellationToken, DropGuard};
+use futures_util::future::join_all;
 
-/// The longest time from the start of a tick until its scrapes continue: half of the longest time between two ticks.
+use super::schedule::Clocks;
+use super::scrape_loop::Inbox;
+use super::settings::Settings;
+use super::target::{Scrape, Scraped, Target, Targets};
+use alloy_component::{essential, spawn};
+
+/// The longest wait for the pages of a tick: half of the longest time between two ticks.
 const PATIENCE_MAX: Duration = Duration::from_millis(50);
 /// The patience is also at most this part of a target's interval.
 const INTERVAL_PART: u32 = 100;
-/// The most samples of a page that takes part. A larger one takes longer than the write that it could save.
-const SAMPLES_MAX: usize = 5_000;
+/// The most targets of a tick. Tokio lets a task send twice as many requests before it has to yield.
+const TARGETS_MAX: usize = 64;
+/// The most memory for the samples of one page, which is enough for some 5,000.
+const PAGE_BYTES_MAX: usize = 2 << 20;
+/// The most memory for the samples of a tick. They take less than 10 ms, and further ticks can run on other threads.
+const TICK_BYTES_MAX: usize = 4 * PAGE_BYTES_MAX;
 
-/// The ticks of all scrapes that share this value.
-#[derive(Default)]
-pub(super) struct Ticks(Mutex<Weak<Tick>>);
-
-/// Scrapes that have begun together. Each holds it until its page is read.
-pub(super) struct Tick {
-    begun: Instant,
-    /// Cancelled when no scrape holds the tick any more.
-    ended: CancellationToken,
-    _ending: DropGuard,
-}
-
-impl Ticks {
-    /// Returns the tick of a scrape that begins now.
-    pub(super) fn join(&self, interval: Duration) -> Arc<Tick> {
-        let mut newest = self.0.lock().expect("no code panics while holding it");
-        let begun = Instant::now();
-        let is_open = |tick: &Arc<Tick>| begun < tick.begun + patience(interval);
-        newest.upgrade().filter(is_open).unwrap_or_else(|| {
-            let ended = CancellationToken::new();
-            let tick = Arc::new(Tick {
-                begun,
-                _ending: ended.clone().drop_guard(),
-                ended,
-            });
-            *newest = Arc::downgrade(&tick);
-            tick
-        })
-    }
+/// Targets that are scraped together.
+pub(crate) struct Tick {
+    targets: Targets,
+    /// The longest wait for their pages.
+    patience: Duration,
+    /// The memory that their last pages have taken.
+    last_bytes: usize,
 }
 
 impl Tick {
-    /// Returns true if a target with such a scrape takes part in its next tick.
-    pub(super) fn admits(duration: Duration, samples: usize, interval: Duration) -> bool {
-        duration < patience(interval) && samples <= SAMPLES_MAX
+    /// Divides the due targets into ticks.
+    pub(crate) fn form(due: Targets) -> Vec<Tick> {
+        let (mut ticks, mut alone) = (Vec::<Tick>::new(), Vec::new());
+        for target in due {
+            let Some(last_bytes) = bytes_if_admitted(&target) else {
+                alone.push(Tick::of(target, 0));
+                continue;
+            };
+            match ticks.last_mut() {
+                Some(tick) if tick.has_room_for(&target, last_bytes) => {
+                    tick.patience = tick.patience.min(patience(target.settings()));
+                    tick.last_bytes += last_bytes;
+                    tick.targets.push(target);
+                }
+                _ => ticks.push(Tick::of(target, last_bytes)),
+            }
+        }
+        ticks.extend(alone);
+        ticks
     }
 
-    /// Waits until the other scrapes of the tick have their pages too, or until the patience is over.
-    pub(super) async fn wait_for_others(self: Arc<Self>, interval: Duration) {
-        let (ended, deadline) = (self.ended.clone(), self.begun + patience(interval));
-        drop(self);
-        if Instant::now() < deadline {
-            // An error means that the time is over.
-            let _ = timeout_at(deadline, ended.cancelled()).await;
+    fn of(target: Box<Target>, last_bytes: usize) -> Self {
+        Tick {
+            patience: patience(target.settings()),
+            targets: vec![target],
+            last_bytes,
         }
+    }
+
+    /// Scrapes the targets, and returns each of them to the loop.
+    pub(crate) async fn run(self, inbox: Arc<Inbox>) {
+        let mut scrapes = begin(self.targets, &inbox);
+        if scrapes.len() == 1 {
+            // The box keeps the future of a tick small.
+            return Box::pin(run_alone(scrapes.remove(0), inbox)).await;
+        }
+        let receiving = join_all(scrapes.iter_mut().map(Scrape::receive));
+        // An error means that some pages are late.
+        let _ = tokio::time::timeout(self.patience, receiving).await;
+        let scraped = read_small_pages(scrapes, &inbox);
+        inbox.put(Scraped::pass_on(scraped, inbox.note()).await);
+    }
+
+    fn has_room_for(&self, target: &Target, last_bytes: usize) -> bool {
+        // The rest of the memory is for pages that have grown.
+        let fits = self.last_bytes + last_bytes <= TICK_BYTES_MAX - PAGE_BYTES_MAX;
+        fits && self.targets.len() < TARGETS_MAX && self.targets[0].has_receivers_of(target)
     }
 }
 
-fn patience(interval: Duration) -> Duration {
-    PATIENCE_MAX.min(interval / INTERVAL_PART)
+/// Returns the memory of the target's last page, if it may share a tick with others.
+fn bytes_if_admitted(target: &Target) -> Option<usize> {
+    let cost = target.last_cost()?;
+    let is_quick = cost.duration < patience(target.settings());
+    (is_quick && cost.memory_bytes <= PAGE_BYTES_MAX).then_some(cost.memory_bytes)
+}
+
+fn patience(settings: &Settings) -> Duration {
+    PATIENCE_MAX
+        .min(settings.interval / INTERVAL_PART)
+        .min(settings.limits.timeout)
+}
+
+/// Begins the scrapes. Targets that may not begin return to the loop.
+fn begin(targets: Targets, inbox: &Inbox) -> Vec<Scrape> {
+    let now = Clocks::read();
+    let (mut scrapes, mut idle) = (Vec::with_capacity(targets.len()), Targets::new());
+    for target in targets {
+        match Scrape::begin(target, now) {
+            Ok(scrape) => scrapes.push(scrape),
+            Err(target) => idle.push(target),
+        }
+    }
+    inbox.put(idle);
+    scrapes
+}
+
+/// Reads the pages that have come and are small. Each other scrape gets a task of its own.
+fn read_small_pages(scrapes: Vec<Scrape>, inbox: &Arc<Inbox>) -> Vec<Scraped> {
+    let (mut all, mut free_bytes) = (Vec::with_capacity(scrapes.len()), TICK_BYTES_MAX);
+    for mut scrape in scrapes {
+        let Some(reply) = scrape.read_small(free_bytes.min(PAGE_BYTES_MAX)) else {
+            spawn(essential(run_alone(scrape, inbox.clone())));
+            continue;
+        };
+        let scraped = scrape.complete(reply);
+        free_bytes -= scraped.memory_bytes();
+        all.push(scraped);
+    }
+    all
+}
+
+/// Completes a scrape that shares its task with no other.
+async fn run_alone(scrape: Scrape, inbox: Arc<Inbox>) {
+    let targets = match scrape.complete_alone().await {
+        Ok(scraped) => scraped.pass_on_alone(inbox.note()).await,
+        Err(target) => vec![target],
+    };
+    inbox.put(targets);
 }
 
 #[cfg(test)]
-mod tests {
-    use tokio::time::sleep;
-
-    use super::*;
-
-    const MINUTE: Duration = Duration::from_secs(60);
-
-    /// Runs scrapes that begin and have their pages at these milliseconds, and returns when each continues.
-    async fn continuations(interval: Duration, scrapes: &[(u64, u64)]) -> Vec<u128> {
-        let (ticks, start) = (Arc::new(Ticks::default()), Instant::now());
-        let (mut tasks, mut times) = (Vec::new(), Vec::new());
-        for &(begin_ms, read_ms) in scrapes {
-            let ticks = ticks.clone();
-            tasks.push(tokio::spawn(async move {
-                sleep(Duration::from_millis(begin_ms)).await;
-                let tick = ticks.join(interval);
-                sleep(Duration::from_millis(read_ms - begin_ms)).await;
-                tick.wait_for_others(interval).await;
-                start.elapsed().as_millis()
-            }));
+impl Tick {
+    pub(crate) fn with_patience(targets: Targets, patience: Duration) -> Self {
+        Tick {
+            targets,
+            patience,
+            last_bytes: 0,
         }
-        for task in tasks {
-            times.push(task.await.unwrap());
-        }
-        times
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn scrapes_continue_with_the_last_page_of_their_tick() {
-        assert_eq!(continuations(MINUTE, &[(0, 3)]).await, [3]);
-        let scrapes = [(0, 3), (0, 9), (1, 5), (20, 22)];
-        assert_eq!(continuations(MINUTE, &scrapes).await, [9, 9, 9, 22]);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_target_that_hangs_holds_only_its_own_tick_and_only_for_the_patience() {
-        let scrapes = [(0, 3), (0, 10_000), (0, 70), (100, 103)];
-        assert_eq!(continuations(MINUTE, &scrapes).await, [50, 10_000, 70, 103]);
-        let second = Duration::from_secs(1);
-        assert_eq!(continuations(second, &scrapes).await, [10, 10_000, 70, 103]);
-    }
-
-    #[test]
-    fn nobody_waits_for_a_target_that_was_slow_or_large() {
-        let admits = |ms, samples| Tick::admits(Duration::from_millis(ms), samples, MINUTE);
-        assert!(admits(49, 5_000) && !admits(50, 20) && !admits(1, 5_001));
+    pub(crate) fn ids(&self) -> Vec<u64> {
+        self.targets.iter().map(|target| target.id()).collect()
     }
 }

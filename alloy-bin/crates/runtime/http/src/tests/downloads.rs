@@ -84,9 +84,15 @@ fn trusting(authority: &Authority) -> HttpClient {
 
 async fn download(client: &HttpClient, url: &str) -> Result<(u16, String), String> {
     let (url, mut body) = (url.parse().unwrap(), Vec::new());
-    let headers = [(header::ACCEPT, HeaderValue::from_static("text/plain"))];
+    let headers = || {
+        Ok(vec![(
+            header::ACCEPT,
+            HeaderValue::from_static("text/plain"),
+        )])
+    };
+    let kept = client.keep_request(&url, &headers().unwrap());
     let reading = async {
-        let mut download = client.download(&url, &headers).await?;
+        let mut download = client.download(&url, &headers, &kept).await?;
         while let piece @ [_, ..] = download.next_piece().await? {
             body.extend_from_slice(piece);
         }

@@ -7,14 +7,13 @@
 //! scrape never moves.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::Scraper;
+use crate::Spec;
 use alloy_ownership::Keeper;
 
 /// Number of consecutive failures before another member is asked.
@@ -27,42 +26,16 @@ const LOOK_AGAIN: Duration = Duration::from_secs(60);
 /// Maximum number of simultaneous test scrapes; the other keys wait for the next interval.
 const TRIES_MAX: usize = 64;
 
-/// Counts the consecutive failures of one target.
-pub(super) struct Failures {
-    key: u64,
-    keeper: Keeper,
-    url: Arc<str>,
-    count: AtomicU32,
-}
-
-impl Failures {
-    pub(super) fn new(key: u64, keeper: Keeper, url: Arc<str>) -> Self {
-        Failures {
-            key,
-            keeper,
-            url,
-            count: AtomicU32::new(0),
-        }
-    }
-
-    /// Notes the result of a slot.
-    pub(super) fn note(&self, is_up: bool) {
-        if is_up {
-            return self.count.store(0, Ordering::Relaxed);
-        }
-        let count = self.count.fetch_add(1, Ordering::Relaxed).saturating_add(1);
-        let Some(attempt) = attempt(count) else {
-            return;
-        };
-        if let Some(asked) = self.keeper.cannot(self.key, attempt) {
-            tracing::info!(target = %self.url, asked, "another member is asked to scrape a target");
-        }
+/// Asks another member to scrape a target. `attempt` is the number of earlier requests.
+pub(super) fn ask(keeper: &Keeper, target: &Spec, attempt: usize) {
+    if let Some(asked) = keeper.cannot(target.key, attempt) {
+        tracing::info!(target = %target.name, asked, "another member is asked to scrape a target");
     }
 }
 
 /// The number of earlier requests to other members if another request is due after this many
 /// consecutive failures; otherwise `None`.
-fn attempt(failures: u32) -> Option<usize> {
+pub(super) fn attempt(failures: u32) -> Option<usize> {
     let rounds = failures / FAILURES;
     let is_due = failures.is_multiple_of(FAILURES)
         && (rounds.is_power_of_two() || rounds > ROUNDS_MAX && rounds.is_multiple_of(ROUNDS_MAX));

@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use super::{RunningTarget, Scraper, ended};
+use super::{RunningTarget, Scraper};
 use crate::Before;
 
 /// The state of removed targets, until their successors start.
@@ -44,14 +44,19 @@ impl Successors {
             .filter_map(|(key, lane)| Some((key, added.remove(&lane)?)))
             .collect();
         for (key, _) in &replaced {
-            targets[key].stop.cancel();
+            targets[key].run.stop();
         }
         for (key, successor) in replaced {
             let Some(running) = targets.remove(&key) else {
                 continue;
             };
-            self.waiting
-                .extend(ended(running.task.await).map(|ended| (successor, ended.for_successor())));
+            self.waiting.extend(
+                running
+                    .run
+                    .ended()
+                    .await
+                    .map(|ended| (successor, ended.for_successor())),
+            );
             scraper.forget(key);
         }
     }

@@ -4,12 +4,11 @@ use std::sync::Arc;
 
 use anyhow::{bail, ensure};
 
-use super::{TargetScraper, reading};
+use super::target_scraper::{TargetScraper, reading};
 use crate::body::Body;
 use crate::fetch::{Fetcher, TooLarge};
 use crate::page::{Counts, Found, Reading};
 use crate::{Settings, Spec};
-use alloy_component::Fanout;
 use alloy_formats::telemetry::SampleBatch;
 use alloy_formats::{Format, TextFormat};
 use alloy_http::{HttpClient, HttpClientOptions};
@@ -27,7 +26,6 @@ pub fn scrape_given_page(
         Arc::new(spec),
         Arc::new(settings),
         Fetcher::new(HttpClient::new(&HttpClientOptions::default())),
-        Fanout::new(Vec::new()),
         Arc::default(),
     );
     let mut counts = Counts::default();

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use super::{Counts, Fanout, Fetcher, SampleBatch, Settings, Spec, TargetScraper, now_ms};
+use super::{Fetcher, SampleBatch, Settings, Spec, TargetScraper, now_ms};
+use crate::page::Counts;
 use alloy_component::Account;
 
 /// Scrapes the target once, and returns the samples that its component would pass on.
@@ -11,13 +12,12 @@ pub(crate) async fn preview(
     settings: Arc<Settings>,
     fetcher: Fetcher,
 ) -> Result<SampleBatch, String> {
-    let nobody = Fanout::new(Vec::new());
-    let mut scraper = TargetScraper::new(spec, settings, fetcher, nobody, Arc::default());
+    let mut scraper = TargetScraper::new(spec, settings, fetcher, Arc::default());
     let (time_ms, mut counts) = (now_ms(), Counts::default());
     // Anything that this scrape leaves out is no loss of a component.
     let scraped = Account::default()
         .scope(Box::pin(scraper.page(time_ms, &mut counts)))
         .await;
-    let (page, _) = scraped.map_err(|error| format!("{error:#}"))?;
-    Ok(scraper.batch(Some(page), time_ms, counts, [0.0; 3]).0)
+    let page = scraped.map_err(|error| format!("{error:#}"))?;
+    Ok(scraper.batch(Some(page.found), time_ms, counts, [0.0; 3]).0)
 }

@@ -1,7 +1,8 @@
-//! Tests of a target's main loop with a server that plays targets, and a receiver that remembers every sample.
+//! Tests of a target's scrapes, with a server that plays targets, and a receiver that remembers every sample.
 
 mod known_series;
 mod shared;
+mod ticks;
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,6 +11,8 @@ use async_trait::async_trait;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use super::live::live_as;
+use super::scrape::STOP_PATIENCE;
 use super::*;
 use crate::in_flight::Budget;
 use crate::{Common, Compression, Limits, Policy, SeriesRules};
@@ -84,7 +87,7 @@ struct World {
     settings: Settings,
 }
 
-/// The running main loop of a target.
+/// A running target.
 struct Living {
     task: JoinHandle<Ended>,
     stop: CancellationToken,
@@ -162,10 +165,6 @@ impl World {
             before,
             |_, _| {},
             stop.clone(),
-        );
-        assert!(
-            size_of_val(&living) <= 640,
-            "tens of thousands of targets wait"
         );
         let task = tokio::spawn(living);
         Living { task, stop }

@@ -1,6 +1,7 @@
 //! Tests of a target that members of a cluster share: its lane, and what a stalled or cut-off member writes.
 
 use super::*;
+use alloy_formats::telemetry::shared_lane;
 use alloy_ownership::{self as ownership, ClusterFlags, Joined, Ownership, Shard, Sharing, Turn};
 use alloy_testing::wait::until_async;
 
@@ -44,22 +45,17 @@ fn begin_after(
     shard: &Shard,
     receiver: Arc<dyn Consumer<SampleBatch>>,
 ) -> Living {
-    let (stop, settings) = (CancellationToken::new(), Arc::new(world.settings.clone()));
-    let fetcher = Fetcher::new(HttpClient::new(&settings.http));
-    let shared = (
-        fetcher,
-        Fanout::new(vec![receiver]),
-        world.metrics.clone(),
-        Some(shard.keeper()),
-    );
-    let living = live_with(
-        world.spec.clone(),
-        settings,
-        shared,
-        before,
-        |_, _, _, _| async {},
-        stop.clone(),
-    );
+    let stop = CancellationToken::new();
+    let setup = Setup {
+        spec: world.spec.clone(),
+        settings: Arc::new(world.settings.clone()),
+        fetcher: Fetcher::new(HttpClient::new(&world.settings.http)),
+        receivers: Fanout::new(vec![receiver]),
+        metrics: world.metrics.clone(),
+        keeper: Some(shard.keeper()),
+        stop: stop.child_token(),
+    };
+    let living = live_as(setup, before, |_, _| {});
     Living {
         task: tokio::spawn(living),
         stop,

@@ -1,0 +1,119 @@
+//! The state with which a run of a target ends, and with which the next one begins.
+
+use bytes::Bytes;
+
+use super::target_scraper::{TargetScraper, reading};
+use crate::known_series::KnownSeries;
+use crate::shared_target::SharedTarget;
+use alloy_formats::telemetry::SampleBatch;
+
+/// Maximum size of a page that is handed over, in compressed form. It is the maximum size of a
+/// key's state without the slot. A series takes 5 to 90 bytes.
+const SERIES_BYTES_MAX: usize = 60 * 1024;
+
+/// The state of a target before it is started here.
+#[derive(Debug, Default)]
+pub struct Before {
+    /// The last slot that any owner has taken.
+    pub done_ms: Option<i64>,
+    /// The series of that slot.
+    pub series: Series,
+}
+
+/// The source of the series of a target's last slot.
+#[derive(Debug, Default)]
+pub enum Series {
+    /// The series are not known, and end without staleness markers.
+    #[default]
+    Unknown,
+    /// The series come from another agent, in the format of [`Ended::series`].
+    Handed(Bytes),
+    /// The series come from an earlier run with other settings on this agent. This is rare, and
+    /// most runs are long.
+    Left(Box<Left>),
+}
+
+/// The series of a run that has ended.
+pub struct Left(pub(super) KnownSeries);
+
+impl std::fmt::Debug for Left {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Left").finish_non_exhaustive()
+    }
+}
+
+/// The final state of a target's run.
+pub struct Ended {
+    /// The last slot that was taken.
+    pub last_slot_ms: Option<i64>,
+    /// The last slot before the run began. If none was taken, those after it are due.
+    pub(crate) slot_before_ms: i64,
+    /// The time of the end, between that slot and the next.
+    pub(super) ended_ms: i64,
+    /// True if the staleness markers have been sent.
+    pub(crate) has_markers: bool,
+    pub(super) scraper: TargetScraper,
+}
+
+impl Ended {
+    /// The series of the last slot, for the next owner. `None`: the page is too long to be handed
+    /// over.
+    pub fn series(&self) -> Option<Vec<u8>> {
+        self.scraper.series.hand_over(SERIES_BYTES_MAX)
+    }
+
+    /// Does the same as [`Ended::series`] for a page that is too long for a key's state, and moves as an attachment.
+    pub(crate) fn long_series(&self) -> Option<Vec<u8>> {
+        // Two bytes tell the format.
+        self.scraper
+            .series
+            .hand_over(alloy_ownership::ATTACHMENT_BYTES_MAX - 2)
+    }
+
+    /// Creates staleness markers for all series of a target that is removed permanently.
+    pub fn farewell(&mut self) -> SampleBatch {
+        self.scraper.farewell(self.ended_ms)
+    }
+
+    /// Returns the lane of the target's labels.
+    pub(crate) fn lane(&self) -> u64 {
+        self.scraper.spec.labels.lane()
+    }
+
+    /// Returns false if this member cannot tell that the series have ended, because it was stalled or is cut off.
+    pub(crate) fn may_end_series(&self) -> bool {
+        self.scraper
+            .shared
+            .as_deref()
+            .is_none_or(SharedTarget::may_end_series)
+    }
+
+    /// Converts the state for the next run on this agent, with other settings.
+    pub fn into_before(self) -> Before {
+        let Ended {
+            last_slot_ms,
+            ended_ms,
+            mut scraper,
+            ..
+        } = self;
+        scraper
+            .series
+            .retire(reading(&scraper.spec, &scraper.settings, ended_ms));
+        let series = last_slot_ms.map_or(Series::Unknown, |_| {
+            Series::Left(Box::new(Left(scraper.series)))
+        });
+        Before {
+            done_ms: last_slot_ms,
+            series,
+        }
+    }
+
+    /// Converts the state for a target with the same labels and another key. It has other slots, and takes those after
+    /// the end of this run.
+    pub(crate) fn for_successor(self) -> Before {
+        Before {
+            done_ms: Some(self.ended_ms),
+            ..self.into_before()
+        }
+    }
+}
