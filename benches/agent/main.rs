@@ -50,7 +50,7 @@ use rivals::{Pipeline, Rival};
 /// What is measured, and of whom.
 #[derive(Parser)]
 struct Options {
-    /// kubernetes, changes, scrape-tiny, scrape-small, scrape-batched, scrape-mid, scrape-large, member,
+    /// kubernetes, changes, scrape-tiny, scrape-secure, scrape-small, scrape-batched, scrape-mid, scrape-large, member,
     /// away, backlog, targets, series, logs-plain, logs-cri, logs-tail, logs-kill,
     /// logs-idle, soak, failover (or one of failover-none, failover-kill, failover-restart, failover-outage).
     #[arg(required = true)]
@@ -213,9 +213,14 @@ async fn measure(scenario: &str, rival: &Rival, run: &Run) -> anyhow::Result<Vec
         has_large_requests: true,
         ..plain
     };
+    let secure = Pipeline {
+        has_tls: true,
+        ..plain
+    };
     let cells = match scenario {
         "kubernetes" => changes::kubernetes(rival, run).await,
         "scrape-tiny" => metrics::scrape(rival, run, &pages::TINY, plain).await,
+        "scrape-secure" => metrics::scrape(rival, run, &pages::SECURE, secure).await,
         "scrape-small" => metrics::scrape(rival, run, &pages::SMALL, plain).await,
         "scrape-batched" => metrics::scrape(rival, run, &pages::SMALL, batched).await,
         "scrape-mid" => metrics::scrape(rival, run, &pages::MID, plain).await,

@@ -3,16 +3,17 @@
 use std::time::{Duration, Instant};
 
 use super::Run;
-use super::pages::{Kind, Pages, Shape, TINY};
+use super::pages::{Kind, Pages, Shape, TINY, address};
 use super::process::{Usage, load, settled, wait_for, watch};
 use super::receiver::Receiver;
 use super::report::Cell;
 use super::rivals::{Pipeline, Rival, Scrapes};
+use super::tls::TlsPort;
 
 /// What takes longer has failed.
 const PATIENCE: Duration = Duration::from_secs(90);
 
-/// Steady scraping: what a million samples cost.
+/// Steady scraping: what a million samples cost. With TLS, the pages come in chunks.
 pub(crate) async fn scrape(
     rival: &Rival,
     run: &Run,
@@ -20,9 +21,17 @@ pub(crate) async fn scrape(
     pipeline: Pipeline,
 ) -> anyhow::Result<Vec<Cell>> {
     let (pages, receiver) = (Pages::start(shape, 0).await?, Receiver::start().await?);
-    let url = receiver.write_url();
+    let (mut port, mut url) = (pages.address()(0).port(), receiver.write_url());
+    let mut tls_ports = Vec::new();
+    if pipeline.has_tls {
+        pages.send_chunks();
+        tls_ports.push(TlsPort::in_front_of(pages.address()(0))?);
+        tls_ports.push(TlsPort::in_front_of(receiver.address())?);
+        port = tls_ports[0].port;
+        url = format!("https://127.0.0.1:{}/api/v1/write", tls_ports[1].port);
+    }
     let work = Scrapes {
-        targets: &pages.address(),
+        targets: &|index| address(index, port),
         count: shape.targets,
         interval_s: run.interval_s,
         write_url: &url,
@@ -37,7 +46,8 @@ pub(crate) async fn scrape(
     let watched = watch(&agent, run.window).await?;
     let after = figures();
     pages.down().await;
-    settled(PATIENCE, || figures().0).await;
+    // Series such as `up` never stop.
+    settled(PATIENCE, || receiver.books().samples).await;
     agent.terminate(PATIENCE)?;
     let (samples, bytes) = ((after.0 - before.0) as f64, (after.1 - before.1) as f64);
     let books = receiver.books();

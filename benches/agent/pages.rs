@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -11,6 +12,7 @@ use alloy_bin::testing::server::{Body, Handler, HangUp, Server, answer};
 use bytes::Bytes;
 use flate2::{Compression, write::GzEncoder};
 use http::{HeaderValue, Request, Response, header};
+use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 
 pub(crate) use super::content::Kind;
@@ -32,6 +34,11 @@ pub(crate) const TINY: Shape = Shape {
     distinct: 100,
     variants: 3,
     kinds: [Kind::Node, Kind::Service],
+};
+/// With TLS, a target takes three open files of the benchmark.
+pub(crate) const SECURE: Shape = Shape {
+    targets: 1500,
+    ..TINY
 };
 pub(crate) const SMALL: Shape = Shape {
     targets: 200,
@@ -66,6 +73,8 @@ struct Site {
     pages: Vec<Arc<[Page]>>,
     /// Of so many targets the last never answers; 0: all answer.
     hangs_every: usize,
+    /// True if the pages are sent in chunks, without their length.
+    is_chunked: AtomicBool,
     visits: Mutex<HashMap<usize, Vec<i64>>>,
 }
 
@@ -108,6 +117,7 @@ impl Pages {
         let site = Arc::new(Site {
             pages,
             hangs_every,
+            is_chunked: AtomicBool::new(false),
             visits: Mutex::default(),
         });
         let server = Server::start((Ipv4Addr::UNSPECIFIED, 0).into(), site.clone()).await?;
@@ -118,6 +128,11 @@ impl Pages {
     pub(crate) fn address(&self) -> impl Fn(usize) -> SocketAddr + use<> {
         let port = self.server.address().port();
         move |index| address(index, port)
+    }
+
+    /// Sends the pages in chunks from now on.
+    pub(crate) fn send_chunks(&self) {
+        self.site.is_chunked.store(true, Ordering::Relaxed);
     }
 
     /// Nobody is served any more.
@@ -194,6 +209,10 @@ impl Handler for Site {
             HeaderValue::from_static(page.format.content_type()),
         );
         headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+        if self.is_chunked.load(Ordering::Relaxed) {
+            // A mapped body does not know its length.
+            response = response.map(|body| body.map_frame(|frame| frame).boxed());
+        }
         Ok(response)
     }
 }
