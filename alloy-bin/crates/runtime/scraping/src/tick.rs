@@ -31,8 +31,8 @@ const TICK_BYTES_MAX: usize = 4 * PAGE_BYTES_MAX;
 /// Targets that are scraped together.
 pub(crate) struct Tick {
     targets: Targets,
-    /// The longest wait for their pages.
-    patience: Duration,
+    /// The longest wait for their pages. `None`: there is one target, which is not expected to be quick and small.
+    patience: Option<Duration>,
     /// The memory that their last pages have taken.
     last_bytes: usize,
 }
@@ -43,26 +43,27 @@ impl Tick {
         let (mut ticks, mut alone) = (Vec::<Tick>::new(), Vec::new());
         for target in due {
             let Some(last_bytes) = bytes_if_admitted(&target) else {
-                alone.push(Tick::of(target, 0));
+                alone.push(Tick::of(target, None, 0));
                 continue;
             };
+            let patience = Some(patience(target.settings()));
             match ticks.last_mut() {
                 Some(tick) if tick.has_room_for(&target, last_bytes) => {
-                    tick.patience = tick.patience.min(patience(target.settings()));
+                    tick.patience = tick.patience.min(patience);
                     tick.last_bytes += last_bytes;
                     tick.targets.push(target);
                 }
-                _ => ticks.push(Tick::of(target, last_bytes)),
+                _ => ticks.push(Tick::of(target, patience, last_bytes)),
             }
         }
         ticks.extend(alone);
         ticks
     }
 
-    fn of(target: Box<Target>, last_bytes: usize) -> Self {
+    fn of(target: Box<Target>, patience: Option<Duration>, last_bytes: usize) -> Self {
         Tick {
-            patience: patience(target.settings()),
             targets: vec![target],
+            patience,
             last_bytes,
         }
     }
@@ -70,13 +71,16 @@ impl Tick {
     /// Scrapes the targets, and returns each of them to the loop.
     pub(crate) async fn run(self, inbox: Arc<Inbox>) {
         let mut scrapes = begin(self.targets, &inbox);
-        if scrapes.len() == 1 {
-            // The box keeps the future of a tick small.
-            return Box::pin(run_alone(scrapes.remove(0), inbox)).await;
-        }
+        let Some(patience) = self.patience else {
+            if let Some(scrape) = scrapes.pop() {
+                // The box keeps the future of a tick small.
+                Box::pin(run_alone(scrape, inbox)).await;
+            }
+            return;
+        };
         let receiving = join_all(scrapes.iter_mut().map(Scrape::receive));
         // An error means that some pages are late.
-        let _ = tokio::time::timeout(self.patience, receiving).await;
+        let _ = tokio::time::timeout(patience, receiving).await;
         let scraped = read_small_pages(scrapes, &inbox);
         inbox.put(Scraped::pass_on(scraped, inbox.note()).await);
     }
@@ -144,7 +148,7 @@ impl Tick {
     pub(crate) fn with_patience(targets: Targets, patience: Duration) -> Self {
         Tick {
             targets,
-            patience,
+            patience: Some(patience),
             last_bytes: 0,
         }
     }
