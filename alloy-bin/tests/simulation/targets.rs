@@ -1,7 +1,10 @@
 //! Discovery and the targets. A page has the number of its answer, and a series that is replaced every few slots.
 
-use std::sync::OnceLock;
+use std::collections::BTreeMap;
+use std::sync::{LazyLock, OnceLock};
 
+use alloy_bin::scraping::Slots;
+use alloy_bin::telemetry::Target;
 use alloy_cluster::Key;
 use serde_json::json;
 
@@ -22,16 +25,55 @@ const RETRY_MS: Ms = 2500;
 /// The time of each target's first slot.
 static OFFSETS: OnceLock<Vec<Ms>> = OnceLock::new();
 
+/// True if the slots of all targets lie in two ticks. Otherwise a member rarely scrapes two targets at the same time.
+static SHARES_TICKS: LazyLock<bool> =
+    LazyLock::new(|| std::env::var_os("PROMISE_SHARED_TICKS").is_some());
+/// The times within an interval at which those two ticks begin.
+const TICKS_MS: [i64; 2] = [1100, 3600];
+
+/// The labels of each target in discovery.
+static LABELS: LazyLock<Vec<BTreeMap<String, String>>> =
+    LazyLock::new(|| (0..TARGETS).map(labels).collect());
+
 /// Asks a single agent for the slots of the targets. They are the same in all simulations.
 pub(crate) fn learn_offsets() {
     OFFSETS.get_or_init(|| {
         let mut world = World::new(&Schedule::parse("seed 0, 1 members").unwrap());
         world.run_until(FAULTS_BEGIN);
         let times = (0..TARGETS).map(|key| world.store.newest_up(key));
-        times
+        let offsets: Vec<Ms> = times
             .map(|time| time.expect("each target is scraped") % SLOT_MS)
-            .collect()
+            .collect();
+        let is_in_tick = |offset: &Ms| TICKS_MS.contains(&(offset.next_multiple_of(100) as i64));
+        assert_eq!(offsets.iter().all(is_in_tick), *SHARES_TICKS, "{offsets:?}");
+        offsets
     });
+}
+
+/// Returns the labels of a target. With shared ticks, a label that no sample gets moves its slots into one of them.
+fn labels(key: Key) -> BTreeMap<String, String> {
+    let mut labels = BTreeMap::from([
+        ("__metrics_path__".to_owned(), format!("/page/{key}")),
+        ("target".to_owned(), key.to_string()),
+    ]);
+    let is_in_tick = |labels: &BTreeMap<String, String>| {
+        let mut target = Target(labels.clone());
+        let added = [
+            ("__address__", format!("{SOURCES}:80")),
+            ("release", "0".to_owned()),
+        ];
+        target
+            .0
+            .extend(added.map(|(name, value)| (name.to_owned(), value)));
+        let slots = Slots::new(target.key(), SLOT_MS as i64);
+        slots.begins_ms(slots.after(0)) == TICKS_MS[key as usize % TICKS_MS.len()]
+    };
+    let mut variant = 0;
+    while *SHARES_TICKS && !is_in_tick(&labels) {
+        variant += 1;
+        labels.insert("__variant".to_owned(), variant.to_string());
+    }
+    labels
 }
 
 pub(crate) fn offset_ms(key: Key) -> Ms {
@@ -62,8 +104,7 @@ impl World {
             let last = self.evidence.run(Stream::Samples).history.marker(key);
             let has_ended = last.is_some_and(|last| removal(last) <= self.now);
             if !has_ended && !self.has_fault(host, &[Kind::Unlisted]) {
-                let labels =
-                    json!({"__metrics_path__": format!("/page/{key}"), "target": key.to_string()});
+                let labels = &LABELS[key as usize];
                 groups.push(json!({"targets": [format!("{SOURCES}:80")], "labels": labels}));
             }
         }
