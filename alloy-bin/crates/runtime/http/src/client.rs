@@ -103,7 +103,8 @@ impl HttpClient {
     /// Sends the request and returns the response's head; the caller still has to read the body.
     /// There is no timeout.
     ///
-    /// A request that changes nothing is sent again if its kept connection is closed at that moment.
+    /// A request that changes nothing is sent again if its kept connection is closed at that moment. Any request is sent
+    /// again if the server refuses credentials that have just been replaced in their file.
     ///
     /// Redirects are followed with the same method and body, as RFC 9110 (section 15.4) prefers for
     /// all but 303. So a push to an endpoint that has moved arrives. Configured headers and
@@ -187,7 +188,8 @@ impl HttpClient {
             .entry(header::USER_AGENT)
             .or_insert_with(|| USER_AGENT.clone());
         let first = parts.uri.clone();
-        for redirects in 0..=REDIRECTS_MAX {
+        let (mut redirects, mut is_repeated) = (0, false);
+        while redirects <= REDIRECTS_MAX {
             let is_trusted = redirects == 0 || is_same_origin(&first, &parts.uri);
             let (answered, credentials) = match start.answered.take() {
                 Some((response, credentials)) => (Some(response), credentials),
@@ -229,6 +231,14 @@ impl HttpClient {
                 response.extensions_mut().insert(Redirected);
             }
             if let Some(value) = credentials {
+                let is_refused = matches!(
+                    response.status(),
+                    StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN
+                );
+                if is_refused && !is_repeated && client.authorizer.has_replaced(&value).await {
+                    is_repeated = true;
+                    continue;
+                }
                 let client = self.clone();
                 let used = UsedCredentials { client, value };
                 if response.status() == StatusCode::UNAUTHORIZED {
@@ -247,6 +257,7 @@ impl HttpClient {
                     parts.uri = resolve(&parts.uri, location).context("a redirect leads nowhere")?
                 }
             }
+            redirects += 1;
         }
         bail!("stopped after {REDIRECTS_MAX} redirects")
     }

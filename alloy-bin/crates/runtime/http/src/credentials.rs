@@ -80,6 +80,20 @@ impl Authorizer {
         }
     }
 
+    /// Reads the file of the credentials at once, and returns true if it no longer has this value.
+    pub(super) async fn has_replaced(&self, used: &HeaderValue) -> bool {
+        let Authorizer::Text {
+            text: Text::File(_),
+            value,
+            ..
+        } = self
+        else {
+            return false;
+        };
+        value.expire().await;
+        matches!(self.value().await, Ok(Some(new)) if new != used)
+    }
+
     /// Reports that a server has refused this value.
     pub(super) async fn refused(&self, value: &HeaderValue) {
         if let Authorizer::OAuth2(tokens) = self {

@@ -90,6 +90,11 @@ impl<T> Watched<T> {
         }
     }
 
+    /// Makes the next call of [`Watched::current`] read the files.
+    pub(super) async fn expire(&self) {
+        self.state.lock().await.looked = None;
+    }
+
     async fn read(&self) -> anyhow::Result<Vec<Vec<u8>>> {
         let mut contents = Vec::new();
         for path in &self.files {

@@ -204,6 +204,37 @@ async fn a_server_with_http2_gets_one_connection() {
 }
 
 #[tokio::test]
+async fn a_refused_request_is_repeated_only_if_the_file_has_a_new_token() {
+    let (server, folder) = (Server::start(None).await, tempfile::tempdir().unwrap());
+    let (url, path) = (server.http(), folder.path().join("token"));
+    let options = format!("bearer_token_file = {path:?}");
+    for is_download in [true, false] {
+        std::fs::write(&path, "a").unwrap();
+        let client = client(&options);
+        let check = async |answers: &[u16], expected: &[&str]| {
+            let before = server.seen().len();
+            // The server repeats its last answer.
+            server.script.lock().unwrap().clear();
+            answers.iter().for_each(|status| server.json(*status, ""));
+            let status = match is_download {
+                true => download(&client, &url).await.unwrap().0,
+                false => get(&client, &url).await.unwrap().as_u16(),
+            };
+            let seen = server.seen().split_off(before);
+            let sent: Vec<_> = seen.iter().map(|one| one.header("authorization")).collect();
+            assert_eq!((&*sent, Some(&status)), (expected, answers.last()));
+        };
+        check(&[401], &["Bearer a"]).await;
+        std::fs::write(&path, "b").unwrap();
+        check(&[401, 200], &["Bearer a", "Bearer b"]).await;
+        std::fs::write(&path, "c").unwrap();
+        check(&[403, 403], &["Bearer b", "Bearer c"]).await;
+        std::fs::write(&path, "d").unwrap();
+        check(&[500], &["Bearer c"]).await;
+    }
+}
+
+#[tokio::test]
 async fn a_download_sends_the_same_request_as_hyper() {
     let server = Server::start(None).await;
     let origin = format!("http://{}", server.address);
