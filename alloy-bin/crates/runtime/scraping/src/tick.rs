@@ -3,8 +3,8 @@
 //! owners.
 //!
 //! A target takes part only if its last scrape was quick and small. A scrape that is late, large or failing this time leaves
-//! the tick for a task of its own. The others have waited for it at most once, which changes neither their times nor their
-//! durations.
+//! the tick for a task of its own. Each time a quick target turns slow, the samples of the others wait for up to 50 ms.
+//! Their timestamps and durations stay the same.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use alloy_component::{essential, spawn};
 const PATIENCE_MAX: Duration = Duration::from_millis(50);
 /// The patience is also at most this part of a target's interval.
 const INTERVAL_PART: u32 = 100;
-/// The most targets of a tick. Tokio lets a task send twice as many requests before it has to yield.
+/// The most targets of a tick. Tokio makes a task yield after 128 reads or writes, and all requests should leave before that.
 const TARGETS_MAX: usize = 64;
 /// The most memory for the samples of one page, which is enough for some 5,000.
 const PAGE_BYTES_MAX: usize = 2 << 20;
