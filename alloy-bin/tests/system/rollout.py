@@ -6,7 +6,6 @@ docs/guides/roll-out-a-change.md, which walkthrough.py runs, has a good, a refus
 """
 
 import os
-import shutil
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
@@ -89,12 +88,9 @@ def check_cluster() -> None:
         agent.stop()
     start(*agents)
     members_agree(agents)
-    agents[0].stop()
-    shutil.rmtree(agents[0].storage)
-    start(agents[0])
     if {(running(agent), stage(agent)) for agent in agents} != {(good, "refused")}:
-        fail("restarts or an empty volume have lost the last good configuration or the refusal")
-    say("a restart of all, and an empty volume: they start with the last good configuration")
+        fail("restarts have lost the last good configuration or the refusal")
+    say("a restart of all: they start with the last good configuration")
 
     for agent in agents:
         agent.write(configuration(job="b"))
@@ -107,10 +103,6 @@ def check_cluster() -> None:
     if good in {running(agent) for agent in agents}:
         fail("a member has not followed")
     say("the first member was killed: another has tried, and all have followed")
-
-    first.write(configuration())
-    wait_until("one file reverts all", lambda: all(running(agent) == good for agent in agents), 10)
-    say("a revert has reached one member: all have loaded it")
 
 
 def check_files() -> None:

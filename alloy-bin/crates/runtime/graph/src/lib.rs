@@ -19,7 +19,7 @@
 //! | `running.rs` | the running graph, and reloads as transactions |
 //! | `reloading.rs` | the way from the files to a transaction |
 //! | `staging.rs`, `snapshot.rs` | staged rollouts; the files at one time, and the last good ones on disk |
-//! | `exchange.rs`, `shared_work.rs` | the accepted files for other members; the changes that all members load at once |
+//! | `shared_work.rs` | the changes that all members load at once |
 //! | `normal.rs`, `monitor.rs` | compares the components with what was normal, and lists the deviations |
 //! | `stop.rs` | the order in which components stop |
 //! | `watch.rs` | detects changed files |
@@ -31,7 +31,6 @@
 mod check;
 mod definitions;
 mod discovery;
-mod exchange;
 mod expand;
 mod foreign;
 mod git;

@@ -85,7 +85,7 @@ impl Snapshot {
             .map(|(name, _)| name.as_str())
     }
 
-    pub(super) fn encode(&self) -> Value {
+    fn encode(&self) -> Value {
         let imported = self.imported.iter();
         let imported = imported.map(|(path, texts)| (path.to_string_lossy(), encode(texts)));
         json!({
@@ -96,7 +96,7 @@ impl Snapshot {
     }
 
     /// Decodes texts that stand for the configuration at `path`.
-    pub(super) fn decode(encoded: &Value, path: &Path) -> Option<Snapshot> {
+    fn decode(encoded: &Value, path: &Path) -> Option<Snapshot> {
         let mut imported = Files::new();
         for (path, texts) in encoded["imported"].as_object()? {
             imported.insert(PathBuf::from(path), Arc::new(decode(texts)?));

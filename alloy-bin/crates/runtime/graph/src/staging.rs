@@ -8,7 +8,6 @@ use alloy_config::hide_passwords;
 use alloy_ownership::internal::{Beginning, Rollout, Stage, Status, Verdict};
 use alloy_system::{Condition, Fault, now_s};
 
-use super::exchange::Exchange;
 use super::live::blocking;
 use super::monitor::now;
 use super::normal::{Purpose, TrialLength};
@@ -51,7 +50,6 @@ const NOT_SAVED: Fault = Fault::warning(
 /// The staged rollouts of one member.
 pub(super) struct Staging {
     rollout: Rollout,
-    exchange: Exchange,
     trial_time: Option<Duration>,
     /// The newest accepted version whose texts this member has.
     accepted: Version,
@@ -103,7 +101,6 @@ impl Staging {
         let first = Version::of(first, graph).await;
         let mut staging = Staging {
             rollout: Rollout::new(&graph.ownership().me(), &first.name, now_s()),
-            exchange: Exchange::new(graph.ownership()),
             trial_time,
             running: first.name.clone(),
             accepted: first,
@@ -124,8 +121,6 @@ impl Staging {
         }
         if let Some(members) = running_members(graph).await {
             staging.rollout.handle_running(&members);
-            let earlier = staging.exchange.earlier(&members).await;
-            staging.rollout.handle_earlier(earlier);
         }
         // The graph logs a version that cannot be loaded.
         let _ = staging.step(graph).await;
@@ -178,7 +173,7 @@ impl Staging {
         self.follow_files();
         // The others are told first, so that all load a version at the same time.
         self.show(graph, &members).await;
-        let result = self.load(graph, &members).await;
+        let result = self.load(graph).await;
         if let Err(error) = &result {
             // The rest quotes the configuration, which does not belong into metrics and events.
             let headline = error.lines().next().unwrap_or_default();
@@ -233,11 +228,7 @@ impl Staging {
     }
 
     /// Loads the version that has to run, unless it does.
-    async fn load(
-        &mut self,
-        graph: &Arc<Inner>,
-        members: &[(String, Status)],
-    ) -> Result<(), String> {
+    async fn load(&mut self, graph: &Arc<Inner>) -> Result<(), String> {
         let wanted = self.rollout.wanted().to_owned();
         let decision = self.rollout.decision().clone();
         self.failed.take_if(|(version, _)| *version != wanted);
@@ -245,18 +236,7 @@ impl Staging {
             return Ok(());
         }
         if self.accepted.name != wanted && decision.version == wanted {
-            match self.exchange.fetch(members, &wanted, graph.path()).await {
-                Ok(snapshot) => self.accepted = Version::of(snapshot, graph).await,
-                Err(error) => {
-                    tracing::warn!(
-                        version = wanted,
-                        error,
-                        "cannot get the cluster's configuration from another member"
-                    );
-                    self.failed = Some((wanted, now() + RETRY_WAIT));
-                    return Ok(());
-                }
-            }
+            return Ok(());
         }
         let is_replaced = self.rollout.earlier().contains(&self.running);
         let (version, purpose) = match &self.candidate {
@@ -280,8 +260,6 @@ impl Staging {
 
     /// Shows the status to the other members, and in the events, the metrics and the list of problems.
     async fn show(&mut self, graph: &Inner, members: &[(String, Status)]) {
-        let Version { name, snapshot, .. } = &self.accepted;
-        self.exchange.offer(name, snapshot, self.rollout.earlier());
         let status = self.rollout.status();
         let detail = self.list(&status, members);
         let before = self.shown.replace(status.clone());

@@ -231,8 +231,6 @@ impl Rollout {
             if self.stage.is_on_trial() {
                 self.stage = Stage::Observing;
             }
-        } else if self.is_revert() && self.reason.is_empty() {
-            self.accept(FORCE);
         } else if !self.follow_older(members) && self.stage.is_open() {
             self.advance(members, beginning);
         }
