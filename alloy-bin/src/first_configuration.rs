@@ -1,5 +1,5 @@
 //! The configuration with which the agent starts: that in the files or, with staged rollouts, the last good one if it
-//! ran in their place. The graph replaces it by that of the running members before any component starts.
+//! ran in their place. The graph may choose the other one before any component starts.
 
 use std::path::PathBuf;
 

@@ -25,6 +25,7 @@ use crate::logging::Logs;
 use crate::open_files;
 use crate::outbox::UnownedLogs;
 use crate::ownership::{self, ClusterFlags, Joined, Links};
+use crate::readiness::Readiness;
 use crate::server::{self, Divert, Listener};
 use crate::service_manager::ServiceManager;
 use crate::storage;
@@ -36,10 +37,6 @@ use alloy_system::{Fault, finished, inherit, report_panics, set_fault, spawn, su
 /// The maximum time that a leaving agent waits for other members to claim its keys. After it, the
 /// agent stops anyway.
 const HAND_OVER_PATIENCE: Duration = Duration::from_secs(10);
-
-/// The longest time that a member of a cluster waits for the first answer of its discovery. During an outage of the
-/// discovery, a rolling restart replaces one member in this time, and the remaining ones collect its share.
-const DISCOVERY_PATIENCE: Duration = Duration::from_secs(5 * 60);
 
 /// The time from a withdrawal to the exit. A restart takes the name back, so the agent first leaves time for a rolling update
 /// to stop it in favour of the newer one.
@@ -266,25 +263,13 @@ async fn serve(mut flags: RunFlags, mut more: MoreFlags) -> anyhow::Result<ExitC
 
     // 4. When discovery has answered, the agent is ready: the node takes its share of the keys.
     let manager = Arc::new(ServiceManager::from_environment());
-    let starting = spawn({
-        let (ownership, state, manager) = (ownership.clone(), state.clone(), manager.clone());
-        let (config, is_clustered) = (flags.config.clone(), flags.cluster.enabled);
-        async move {
-            if is_clustered {
-                // The service manager must not give up on the start before the agent does.
-                manager.tell(&format!(
-                    "EXTEND_TIMEOUT_USEC={}",
-                    (2 * DISCOVERY_PATIENCE).as_micros()
-                ));
-            }
-            ownership.wait_for_discovery(DISCOVERY_PATIENCE).await;
-            ownership.activate().await;
-            state.ready.store(true, Ordering::Relaxed);
-            manager.tell("READY=1");
-            spawn(manager.watchdog());
-            tracing::info!(%address, node = ownership.me(), config = %config.display(), "the agent is running");
-        }
-    });
+    let readiness = Readiness {
+        state: state.clone(),
+        manager: manager.clone(),
+        address,
+        config: flags.config.clone(),
+    };
+    let starting = spawn(readiness.follow(graph.suspension()));
 
     // 5. Stop: hand over the keys, stop each component before those it sends to, finish the logs, and leave the cluster.
     let mut withdrawn = std::pin::pin!(async {

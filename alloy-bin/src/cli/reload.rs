@@ -13,7 +13,8 @@ Examples:
   alloy reload
   alloy reload --force=3fa4c1d09b7e    run a version that is meant to drop data
 
-`alloy doctor` prints the version. With --config.staged-rollout, all members load it.
+`alloy doctor` prints the version. With --config.staged-rollout, all members
+whose files have it load it.
 Without --force, a refused version gets another trial.
 `alloy cluster --help` describes the file of --http.config-file.
 

@@ -82,8 +82,8 @@ pub(crate) struct MoreFlags {
     /// Load the configuration again when its files change. SIGHUP and `alloy reload` work without this.
     #[arg(long = "config.watch", num_args = 0..=1, default_value_t = true, default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
     pub(crate) watch: bool,
-    /// Try a changed configuration, and go back if a pipeline stops. All members run the same version, and a starting
-    /// member gets it from the others.
+    /// Try a changed configuration, and go back if a pipeline stops. Members with the same files share the
+    /// verdict.
     #[arg(long = "config.staged-rollout")]
     pub(crate) staged_rollout: bool,
     /// The length of such a trial, at least 15s [default: 40s, or the longest scrape interval and 20s].

@@ -13,13 +13,15 @@ use crate::promise::run::Hit;
 use crate::promise::schedule::{FAULTS_BEGIN, Fault, Kind, ROLLOUTS, Schedule};
 use crate::promise::seeds::Simulation;
 use crate::targets::learn_offsets;
-use crate::world::World;
+use crate::world::{Host, World};
 
 /// The time after the last file and the last fault at which all members run one version.
 const AGREEMENT_MS: Ms = 120_000;
 /// The time after that in which a trial ends, and a revert takes effect.
 const DECISION_MS: Ms = 70_000;
 const REVERT_MS: Ms = 5000;
+/// The hash of no text, which a member shows while it runs no version.
+const NO_VERSION: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 /// The faults beside a rollout.
 const FAULTS: [Kind; 7] = [
     Kind::Outage,
@@ -88,7 +90,10 @@ fn simulate(schedule: &Schedule) -> World {
         .max()
         .unwrap_or(FAULTS_BEGIN);
     world.run_until(calm + AGREEMENT_MS);
-    let versions = world.versions();
+    let mut versions = world.versions();
+    if has(schedule, Kind::BadRollout) {
+        versions.remove(NO_VERSION);
+    }
     if versions.len() != 1 {
         world.evidence.findings.push(format!(
             "Versions: the members run {versions:?} at {}",
@@ -97,7 +102,7 @@ fn simulate(schedule: &Schedule) -> World {
     }
     world.run_until(calm + AGREEMENT_MS + DECISION_MS);
     match has(schedule, Kind::BadRollout) {
-        true => world.expect_version("Accepted", &first.version()),
+        true => world.expect_refusal(&first.version()),
         false => world.expect_version("Refused", &world.configuration.version()),
     }
     world.configuration = first;
@@ -115,15 +120,28 @@ fn simulate(schedule: &Schedule) -> World {
 impl World {
     /// Returns the hashes of the configurations that the members run.
     pub(crate) fn versions(&mut self) -> BTreeSet<String> {
-        let mut versions = BTreeSet::new();
+        let hosts = self.running().into_iter();
+        hosts.map(|host| self.version_of(host)).collect()
+    }
+
+    fn version_of(&mut self, host: Host) -> String {
+        let page = self.ask(host, "/metrics").unwrap();
+        let line = page
+            .lines()
+            .find(|line| line.starts_with("alloy_config_hash{"));
+        line.unwrap().split('"').nth(1).unwrap().to_owned()
+    }
+
+    /// Demands that the ready members run the first version, and the others none.
+    fn expect_refusal(&mut self, first: &str) {
         for host in self.running() {
-            let page = self.ask(host, "/metrics").unwrap();
-            let line = page
-                .lines()
-                .find(|line| line.starts_with("alloy_config_hash{"));
-            versions.insert(line.unwrap().split('"').nth(1).unwrap().to_owned());
+            let is_ready = self.ask(host, "/-/ready").is_some();
+            let version = self.version_of(host);
+            if version != if is_ready { first } else { NO_VERSION } {
+                let finding = format!("Accepted: m{host} runs {version}, ready: {is_ready}");
+                self.evidence.findings.push(finding);
+            }
         }
-        versions
     }
 
     pub(crate) fn expect_version(&mut self, violation: &str, expected: &str) {

@@ -6,7 +6,9 @@ docs/guides/roll-out-a-change.md, which walkthrough.py runs, has a good, a refus
 """
 
 import os
+import shutil
 import subprocess
+import urllib.error
 from concurrent.futures import ThreadPoolExecutor
 
 from lib import FOLDER, OPTIONS, Agent, cluster, fail, main, members_agree, say, start, wait_until
@@ -58,6 +60,13 @@ def stage(agent: Agent) -> str:
     return agent.get("/metrics").partition('rollout_info{stage="')[2].partition('"')[0]
 
 
+def is_ready(agent: Agent) -> bool:
+    try:
+        return bool(agent.get("/-/ready"))
+    except urllib.error.HTTPError:
+        return False
+
+
 def check_cluster() -> None:
     agents = cluster(["a", "b", "c"], configuration())
     for agent in agents:
@@ -88,9 +97,21 @@ def check_cluster() -> None:
         agent.stop()
     start(*agents)
     members_agree(agents)
-    if {(running(agent), stage(agent)) for agent in agents} != {(good, "refused")}:
-        fail("restarts have lost the last good configuration or the refusal")
-    say("a restart of all: they start with the last good configuration")
+    if {running(agent) for agent in agents} != {good}:
+        fail("restarts have lost the last good configuration")
+    wait_until("one more trial", lambda: all(stage(agent) == "refused" for agent in agents), 90)
+    say("a restart of all: they start with the last good configuration, and refuse again")
+
+    emptied = next(agent for agent in agents if f"refused on {agent.name}:" not in agent.said())
+    emptied.stop()
+    shutil.rmtree(emptied.storage)
+    emptied.launch()
+    wait_until("it knows the refusal", lambda: "no other version" in ask(emptied, "doctor")[1])
+    if is_ready(emptied) or "prometheus.scrape.a" in emptied.get("/api/v0/web/components"):
+        fail("a member without a saved version runs the refused one")
+    emptied.write(configuration())
+    wait_until("it is ready", lambda: is_ready(emptied) and running(emptied) == good)
+    say("an empty volume: the member is not ready until its file is reverted")
 
     for agent in agents:
         agent.write(configuration(job="b"))
@@ -103,6 +124,12 @@ def check_cluster() -> None:
     if good in {running(agent) for agent in agents}:
         fail("a member has not followed")
     say("the first member was killed: another has tried, and all have followed")
+
+    first.write(configuration())
+    wait_until("the revert loads at once", lambda: running(first) == good, 10)
+    if good in {running(agent) for agent in others}:
+        fail("a member runs a version that its files do not have")
+    say("a revert has reached one member: only that one has loaded it")
 
 
 def check_files() -> None:

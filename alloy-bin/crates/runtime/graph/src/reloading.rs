@@ -6,7 +6,7 @@ use std::sync::Arc;
 use alloy_formats::telemetry::Work;
 use alloy_ownership::internal::Stage;
 
-use super::check::{Parsed, Settings};
+use super::check::{Original, Parsed, Settings};
 use super::imports::Contents;
 use super::live::blocking;
 use super::normal::Purpose;
@@ -115,6 +115,16 @@ impl Inner {
         let (inner, original) = (self.clone(), snapshot.original.clone());
         let valid = blocking(move || inner.check(Parsed::new(original), &known, |_| Ok(())));
         self.load(valid.await, purpose).await
+    }
+
+    /// Removes all components. The settings of the agent stay, and with them the protection of its port.
+    pub(super) async fn unload(self: &Arc<Self>) -> Result<(), String> {
+        let nothing = Parsed::new(Arc::new(Original {
+            path: self.path().to_owned(),
+            texts: Vec::new(),
+        }));
+        self.turn_to(Arc::new(nothing), Contents::default(), Purpose::Intended)
+            .await
     }
 
     async fn read_files(self: &Arc<Self>, refuses_emptied: bool) -> Result<Valid, String> {

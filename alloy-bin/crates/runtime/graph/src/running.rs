@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -103,6 +103,9 @@ impl Checked {
         let version =
             files.map(|files| Snapshot::of(&files.parsed.original, &files.contents).version());
         let refused = self.notes.refusal.as_ref().map(|(version, _)| version);
+        if self.notes.may_be_foreign && files.is_some() {
+            return false;
+        }
         self.notes.are_files_unchanged() || refused.is_some() && refused == version.as_ref()
     }
 
@@ -146,7 +149,7 @@ impl Checked {
             contents,
             world,
             checkup,
-            notes,
+            ..
         } = self;
         // The log starts only after the check.
         checkup.tell_warnings();
@@ -161,12 +164,12 @@ impl Checked {
             health: HealthBoard::default(),
             pollers: Mutex::default(),
             status: Status::default(),
+            is_suspended: watch::Sender::new(false),
         };
         let graph = Graph {
             inner: Arc::new(inner),
             requests,
             asked: Mutex::new(Some(asked)),
-            notes,
             trial_time: OnceLock::new(),
         };
         graph.inner.status.attempted(&parsed.original, &contents);
@@ -187,8 +190,6 @@ pub struct Graph {
     inner: Arc<Inner>,
     requests: mpsc::Sender<Request>,
     asked: Mutex<Option<mpsc::Receiver<Request>>>,
-    /// The notes that were saved with the first configuration.
-    notes: Notes,
     /// Set by [`Graph::stage_rollouts`].
     trial_time: OnceLock<Option<Duration>>,
 }
@@ -204,6 +205,8 @@ pub(super) struct Inner {
     pollers: Mutex<JoinSet<()>>,
     status: Status,
     monitor: Mutex<Monitor>,
+    /// True while a staged rollout leaves this member without a version that it may run.
+    is_suspended: watch::Sender<bool>,
 }
 
 /// A configuration with the nodes that were created from it.
@@ -236,6 +239,13 @@ impl Graph {
         self.trial_time.get_or_init(|| trial_time);
     }
 
+    /// Returns a channel that tells whether this member has no version that it may run. Such a member must give up its
+    /// share of the work, and then the graph stops all components.
+    #[doc(hidden)]
+    pub fn suspension(&self) -> watch::Receiver<bool> {
+        self.inner.is_suspended.subscribe()
+    }
+
     /// Runs all components until `stop`, then stops each one after those that send to it. It can be
     /// called only once.
     pub async fn run(&self, stop: CancellationToken) {
@@ -256,7 +266,7 @@ impl Graph {
         let mut staging = None;
         if let Some(trial_time) = self.trial_time.get() {
             // IMPORTANT: no component may have started, because the cluster may have refused this member's files.
-            staging = Some(Staging::start(&self.inner, self.notes.clone(), *trial_time).await);
+            staging = Some(Staging::start(&self.inner, *trial_time).await);
             self.inner.status.decided();
         }
         self.inner
@@ -270,11 +280,13 @@ impl Graph {
         let (mut read_at, mut poll_at) = (Instant::now() + READ_EVERY, Instant::now());
         loop {
             // Between two steps, every change of exports is either applied or still among the news.
-            let is_discovering = discovery::report(
-                &self.inner.state().nodes,
-                &self.inner.changes,
-                &self.inner.host.ownership,
-            );
+            let is_suspended = *self.inner.is_suspended.borrow();
+            let is_discovering = !is_suspended
+                && discovery::report(
+                    &self.inner.state().nodes,
+                    &self.inner.changes,
+                    &self.inner.host.ownership,
+                );
             tokio::select! {
                 () = stop.cancelled() => break,
                 () = tokio::time::sleep(discovery::CHECK_INTERVAL), if is_discovering => {}
@@ -696,6 +708,10 @@ impl Inner {
 
     pub(super) fn contents(&self) -> Contents {
         self.state().contents.clone()
+    }
+
+    pub(super) fn set_suspended(&self, is_suspended: bool) {
+        self.is_suspended.send_replace(is_suspended);
     }
 
     pub(super) fn apply_settings(&self, settings: Settings) {

@@ -1,6 +1,6 @@
 //! The files of a configuration at one time, and the file in which the last good ones are saved.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -34,6 +34,8 @@ pub(super) struct Notes {
     pub(super) earlier: Vec<String>,
     /// The files and folders that were read last, with the hashes of their contents.
     pub(super) files: BTreeMap<PathBuf, String>,
+    /// True if version 0.4.0 may have got the texts from another member.
+    pub(super) may_be_foreign: bool,
 }
 
 impl Notes {
@@ -67,6 +69,22 @@ impl Snapshot {
         self.original.texts.iter().chain(imported)
     }
 
+    /// Returns a bit for each environment variable that the texts name. It is set if the variable is unset or empty.
+    pub(super) fn unset_variables(&self) -> u64 {
+        let mut names = BTreeSet::new();
+        for (_, text) in self.texts() {
+            let calls = text.split("env(").skip(1);
+            names.extend(calls.filter_map(|arguments| arguments.split(['"', '`']).nth(1)));
+        }
+        let mut unset = 0;
+        for (bit, name) in (0..u64::BITS).cycle().zip(names) {
+            let is_set =
+                std::env::vars_os().any(|(other, value)| other == name && !value.is_empty());
+            unset |= u64::from(!is_set) << bit;
+        }
+        unset
+    }
+
     /// Returns a file that is empty here, and was not in `earlier`. Its content may have moved to a new file.
     pub(super) fn emptied_since(&self, earlier: &Snapshot) -> Option<&str> {
         let had_content = |name: &str| {
@@ -83,16 +101,6 @@ impl Snapshot {
         self.texts()
             .find(|(name, text)| is_blank(text) && had_content(name))
             .map(|(name, _)| name.as_str())
-    }
-
-    fn encode(&self) -> Value {
-        let imported = self.imported.iter();
-        let imported = imported.map(|(path, texts)| (path.to_string_lossy(), encode(texts)));
-        json!({
-            "path": self.original.path.to_string_lossy(),
-            "texts": encode(&self.original.texts),
-            "imported": imported.collect::<BTreeMap<_, _>>(),
-        })
     }
 
     /// Decodes texts that stand for the configuration at `path`.
@@ -115,10 +123,17 @@ impl Snapshot {
     pub(super) fn save(&self, storage: &Path, notes: &Notes) -> io::Result<()> {
         let files = notes.files.iter();
         let files = files.map(|(path, hash)| json!([path.to_string_lossy(), hash]));
-        let mut saved = self.encode();
-        saved["refusal"] = json!(notes.refusal);
-        saved["earlier"] = json!(notes.earlier);
-        saved["files"] = files.collect();
+        let imported = self.imported.iter();
+        let imported = imported.map(|(path, texts)| (path.to_string_lossy(), encode(texts)));
+        let saved = json!({
+            "path": self.original.path.to_string_lossy(),
+            "texts": encode(&self.original.texts),
+            "imported": imported.collect::<BTreeMap<_, _>>(),
+            "refusal": notes.refusal,
+            "earlier": notes.earlier,
+            "files": files.collect::<Value>(),
+            "own": true,
+        });
         storage::replace(&storage.join(FILE), |file| {
             file.write_all(saved.to_string().as_bytes())
         })
@@ -144,7 +159,7 @@ impl Snapshot {
         let list = |name: &str| saved[name].as_array().into_iter().flatten();
         let refusal = pair(&saved["refusal"]);
         let files = list("files").filter_map(pair);
-        let notes = Notes {
+        let mut notes = Notes {
             refusal: refusal.map(|(version, reason)| (version.to_owned(), reason.to_owned())),
             earlier: list("earlier")
                 .filter_map(Value::as_str)
@@ -153,8 +168,19 @@ impl Snapshot {
             files: files
                 .map(|(path, hash)| (path.into(), hash.to_owned()))
                 .collect(),
+            may_be_foreign: false,
         };
+        // After a refusal, the texts are the only ones that work.
+        let is_own = saved["own"] == true || notes.files.is_empty() || refusal.is_some();
+        notes.may_be_foreign = !is_own && !snapshot.is_read_from(&notes.files);
         Ok(Some((snapshot, notes)))
+    }
+
+    /// True if the files with these hashes have the texts.
+    fn is_read_from(&self, files: &BTreeMap<PathBuf, String>) -> bool {
+        let has = |path: &PathBuf, texts: &Texts| files.get(path) == Some(&load::hash(texts));
+        has(&self.original.path, &self.original.texts)
+            && self.imported.iter().all(|(path, texts)| has(path, texts))
     }
 
     /// Removes the saved snapshot, so that a later start with staged rollouts does not return to an old one. Blocks.

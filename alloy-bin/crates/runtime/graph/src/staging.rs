@@ -1,12 +1,13 @@
 //! Staged rollouts: connects the protocol ([`Rollout`]) with the files, the graph, the judge of trials, and the other
 //! members.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use alloy_config::hide_passwords;
 use alloy_ownership::internal::{Beginning, Rollout, Stage, Status, Verdict};
-use alloy_system::{Condition, Fault, now_s};
+use alloy_system::{Condition, Fault};
 
 use super::live::blocking;
 use super::monitor::now;
@@ -21,20 +22,13 @@ const POLL_IDLE: Duration = Duration::from_millis(250);
 /// The longest time for which a starting member looks for running ones. The cluster waits 3 s for them, so this
 /// hardly delays a start.
 const JOIN_PATIENCE: Duration = Duration::from_millis(2500);
-/// The pause after the cluster's version could not be fetched or loaded.
+/// The pause after a version could not be loaded.
 const RETRY_WAIT: Duration = Duration::from_secs(15);
-/// The time in which all members usually get new files. A kubelet takes up to two minutes.
-const FILES_PATIENCE: Duration = Duration::from_secs(300);
 
 const IN_PROGRESS: Fault = Fault::notice(
     "Rollout in progress",
     "a new configuration is tried before the cluster accepts it",
     "Wait for the result with `alloy doctor --wait=5m`.",
-);
-const BLOCKED: Fault = Fault::warning(
-    "Rollout blocked",
-    "the members have had different files for five minutes",
-    "Give all members the same files, or load this member's on all with `alloy reload --force`. If the files are meant to differ, remove --config.staged-rollout: with it, all members run the same ones.",
 );
 const REFUSED: Fault = Fault::error(
     "Rollout refused",
@@ -51,79 +45,67 @@ const NOT_SAVED: Fault = Fault::warning(
 pub(super) struct Staging {
     rollout: Rollout,
     trial_time: Option<Duration>,
-    /// The newest accepted version whose texts this member has.
-    accepted: Version,
-    /// The files that were read last, if they are valid.
-    files: Option<Version>,
-    /// The files that the protocol deals with. They are older ones until their trial has ended.
-    candidate: Option<Version>,
-    running: String,
-    /// The version that could not be fetched or loaded, and the time of the next attempt.
+    /// The versions that the member may have to load, by their names.
+    versions: BTreeMap<String, Version>,
+    /// The version of the files that were read last, if they are valid.
+    files: Option<String>,
+    running: Option<String>,
+    /// The version that could not be loaded, and the time of the next attempt.
     failed: Option<(String, Instant)>,
-    /// The time since which other members have other files.
-    blocked_since: Option<Instant>,
     /// The version and the notes in the saved file.
-    saved: Option<(String, Notes)>,
+    saved: Option<(Option<String>, Notes)>,
     shown: Option<Status>,
     problem: Condition,
     not_saved: Condition,
 }
 
-/// The texts of a version, with the hashes that are computed from them.
-#[derive(Clone)]
+/// The texts of a version, with the values that are computed from them.
 struct Version {
-    name: String,
     shared_work: Option<u64>,
+    unset_variables: u64,
     snapshot: Arc<Snapshot>,
 }
 
-impl Version {
-    async fn of(snapshot: Snapshot, graph: &Arc<Inner>) -> Self {
-        let graph = graph.clone();
-        blocking(move || Version {
-            name: snapshot.version(),
-            shared_work: shared_work::hash(&snapshot, graph.registrations()),
-            snapshot: Arc::new(snapshot),
-        })
-        .await
-    }
-}
-
 impl Staging {
-    /// Loads the version of the running members, if there are any, and reads the files. Call it before the components
-    /// start. `notes` were saved with the configuration from which they were built.
-    pub(super) async fn start(
-        graph: &Arc<Inner>,
-        notes: Notes,
-        trial_time: Option<Duration>,
-    ) -> Self {
-        let first = graph.snapshot().expect("the graph is built");
-        let first = Version::of(first, graph).await;
+    /// Decides with which version the member starts, and loads it. Call it before the components start.
+    pub(super) async fn start(graph: &Arc<Inner>, trial_time: Option<Duration>) -> Self {
+        let me = graph.ownership().me();
+        let built = graph.snapshot().expect("the graph is built");
+        let first = built.version();
+        let (storage, path) = (graph.storage().to_owned(), graph.path().to_owned());
+        // A damaged file has been reported at the start.
+        let saved = blocking(move || Snapshot::read_saved(&storage, &path).ok()?).await;
+        let saved =
+            saved.filter(|(saved, notes)| !notes.may_be_foreign || saved.version() == first);
+        let (saved, notes) = saved.unzip();
+        let saved_name = saved.as_ref().map(Snapshot::version);
         let mut staging = Staging {
-            rollout: Rollout::new(&graph.ownership().me(), &first.name, now_s()),
+            rollout: Rollout::new(&me, &first, saved_name.as_deref()),
             trial_time,
-            running: first.name.clone(),
-            accepted: first,
+            versions: BTreeMap::new(),
             files: None,
-            candidate: None,
+            running: Some(first.clone()),
             failed: None,
-            blocked_since: None,
             saved: None,
             shown: None,
             problem: Condition::default(),
             not_saved: Condition::default(),
         };
+        for snapshot in saved.into_iter().chain([built]) {
+            staging.add(graph, snapshot).await;
+        }
         let files = graph.read_or_refuse().await;
         staging.handle_files(graph, files).await;
-        staging.rollout.handle_earlier(notes.earlier);
-        if let Some((version, reason)) = notes.refusal {
-            staging.rollout.handle_saved_refusal(&version, &reason);
+        // The earlier versions come after the files, which may be outdated and are no revert.
+        let notes = notes.unwrap_or_default();
+        staging.rollout.handle_saved(notes.earlier, notes.refusal);
+        wait_for_running_members(graph).await;
+        if staging.step(graph).await.is_err() {
+            // The saved version cannot be loaded, which the graph has logged. The member goes on as if it had none.
+            staging.rollout = Rollout::new(&me, staging.files.as_ref().unwrap_or(&first), None);
+            staging.follow_files();
+            let _logged = staging.step(graph).await;
         }
-        if let Some(members) = running_members(graph).await {
-            staging.rollout.handle_running(&members);
-        }
-        // The graph logs a version that cannot be loaded.
-        let _ = staging.step(graph).await;
         staging
     }
 
@@ -138,7 +120,7 @@ impl Staging {
     /// Handles the files that were just read; `None` if they are invalid.
     pub(super) async fn handle_files(&mut self, graph: &Arc<Inner>, files: Option<Snapshot>) {
         self.files = match files {
-            Some(files) => Some(Version::of(files, graph).await),
+            Some(files) => Some(self.add(graph, files).await),
             None => None,
         };
         self.follow_files();
@@ -158,22 +140,24 @@ impl Staging {
     /// Returns the status of the version in the files, unless it is accepted.
     pub(super) fn pending(&self) -> Option<Status> {
         let status = self.rollout.status();
-        (status.version != self.rollout.decision().version).then_some(status)
+        status.is_pending().then(|| status.clone())
     }
 
     /// Takes the steps that are due. The error is that of a version that cannot be loaded.
     pub(super) async fn step(&mut self, graph: &Arc<Inner>) -> Result<(), String> {
         let members = graph.ownership().rollout_statuses();
         self.judge(graph, &members);
-        let beginning = match &self.candidate {
-            Some(files) if files.shared_work != self.accepted.shared_work => Beginning::All,
-            _ => Beginning::One,
-        };
-        self.rollout.handle_members(&members, beginning);
+        self.rollout
+            .handle_members(now(), &members, self.beginning());
         self.follow_files();
         // The others are told first, so that all load a version at the same time.
         self.show(graph, &members).await;
+        let errors = graph.status().refused().filter(|_| self.files.is_none());
         let result = self.load(graph).await;
+        if let Some(errors) = errors {
+            // The files are still invalid.
+            graph.status().keep_errors(errors);
+        }
         if let Err(error) = &result {
             // The rest quotes the configuration, which does not belong into metrics and events.
             let headline = error.lines().next().unwrap_or_default();
@@ -185,16 +169,39 @@ impl Staging {
         result
     }
 
-    /// Gives the protocol the newest files, and keeps the texts of a version that it has accepted.
+    /// Keeps the texts of a version, and returns its name.
+    async fn add(&mut self, graph: &Arc<Inner>, snapshot: Snapshot) -> String {
+        let graph = graph.clone();
+        let (name, version) = blocking(move || {
+            let name = snapshot.version();
+            let version = Version {
+                shared_work: shared_work::hash(&snapshot, graph.registrations()),
+                unset_variables: snapshot.unset_variables(),
+                snapshot: Arc::new(snapshot),
+            };
+            (name, version)
+        })
+        .await;
+        self.versions.insert(name.clone(), version);
+        name
+    }
+
+    /// Gives the protocol the newest files, and drops the texts that it no longer needs.
     fn follow_files(&mut self) {
-        let before = self.candidate.clone();
-        let name = self.files.as_ref().map(|files| files.name.as_str());
-        if self.rollout.handle_files(name) {
-            self.candidate.clone_from(&self.files);
-        }
-        let mut known = before.iter().chain(&self.candidate);
-        if let Some(accepted) = known.find(|one| one.name == self.rollout.decision().version) {
-            self.accepted = accepted.clone();
+        let name = self.files.as_deref();
+        let files = name.map(|name| (name, self.versions[name].unset_variables));
+        self.rollout.handle_files(files);
+        let in_use = [name, self.running.as_deref()];
+        self.versions
+            .retain(|known, _| in_use.contains(&Some(known)) || self.rollout.needs(known));
+    }
+
+    fn beginning(&self) -> Beginning {
+        let status = self.rollout.status();
+        let shared_work = |name: &String| self.versions[name].shared_work;
+        match status.accepted.as_ref().map(shared_work) == Some(shared_work(&status.version)) {
+            true => Beginning::One,
+            false => Beginning::All,
         }
     }
 
@@ -205,14 +212,15 @@ impl Staging {
         };
         let monitor = graph.monitor();
         let normal = monitor.normal();
+        let runs_wanted = self.running.as_deref() == self.rollout.wanted();
         if stage == Stage::Observing {
             // A trial is repeated only after each component has shown whether it works with the accepted version.
             let is_due = reason.is_empty() && normal.has_settled(now());
-            let is_back = self.running == self.rollout.wanted() || self.failed.is_some();
+            let is_back = runs_wanted || self.failed.is_some();
             if is_back && (is_due || normal.has_observed()) {
                 self.rollout.handle_work(normal.work(now()));
             }
-        } else if stage.is_on_trial() && self.running == self.rollout.wanted() {
+        } else if stage.is_on_trial() && runs_wanted {
             self.rollout.handle_work(normal.work(now()));
             let do_others_wait = members.iter().any(|(_, it)| it.stage == Stage::Waiting);
             let length = match self.trial_time {
@@ -229,38 +237,42 @@ impl Staging {
 
     /// Loads the version that has to run, unless it does.
     async fn load(&mut self, graph: &Arc<Inner>) -> Result<(), String> {
-        let wanted = self.rollout.wanted().to_owned();
-        let decision = self.rollout.decision().clone();
+        let Some(wanted) = self.rollout.wanted().map(str::to_owned) else {
+            self.failed = None;
+            graph.set_suspended(true);
+            // A component that is removed ends the series of its targets, so other members take these first.
+            if self.running.is_some() && graph.ownership().has_no_share() {
+                graph.unload().await?;
+                self.running = None;
+            }
+            return Ok(());
+        };
         self.failed.take_if(|(version, _)| *version != wanted);
         if self.failed.as_ref().is_some_and(|(_, at)| now() < *at) {
             return Ok(());
         }
-        if self.accepted.name != wanted && decision.version == wanted {
-            return Ok(());
+        if self.running.as_ref() != Some(&wanted) {
+            let earlier = self.rollout.earlier();
+            let is_replaced = self.running.as_ref().is_some_and(|it| earlier.contains(it));
+            let purpose = match self.rollout.status().stage {
+                Stage::Trying | Stage::Passed => Purpose::Change,
+                Stage::Forced if is_replaced => Purpose::Intended,
+                _ => Purpose::Return,
+            };
+            let snapshot = &self.versions[&wanted].snapshot;
+            if let Err(error) = graph.load_snapshot(snapshot, purpose).await {
+                self.failed = Some((wanted, now() + RETRY_WAIT));
+                return Err(error);
+            }
         }
-        let is_replaced = self.rollout.earlier().contains(&self.running);
-        let (version, purpose) = match &self.candidate {
-            _ if self.running == wanted => return Ok(()),
-            Some(files) if decision.version != wanted => (files, Purpose::Change),
-            _ if decision.is_forced && is_replaced => (&self.accepted, Purpose::Intended),
-            _ => (&self.accepted, Purpose::Return),
-        };
-        let errors = graph.status().refused().filter(|_| self.files.is_none());
-        let result = graph.load_snapshot(&version.snapshot, purpose).await;
-        if let Some(errors) = errors {
-            // The files are still invalid.
-            graph.status().keep_errors(errors);
-        }
-        match result {
-            Ok(()) => (self.running, self.failed) = (wanted, None),
-            Err(_) => self.failed = Some((wanted, now() + RETRY_WAIT)),
-        }
-        result
+        (self.running, self.failed) = (Some(wanted), None);
+        graph.set_suspended(false);
+        Ok(())
     }
 
     /// Shows the status to the other members, and in the events, the metrics and the list of problems.
     async fn show(&mut self, graph: &Inner, members: &[(String, Status)]) {
-        let status = self.rollout.status();
+        let status = self.rollout.status().clone();
         let detail = self.list(&status, members);
         let before = self.shown.replace(status.clone());
         if before.as_ref() == Some(&status) {
@@ -287,51 +299,60 @@ impl Staging {
     }
 
     /// Updates the entry in the list of problems, and returns its text.
-    fn list(&mut self, status: &Status, members: &[(String, Status)]) -> String {
+    fn list(&self, status: &Status, members: &[(String, Status)]) -> String {
         let Status {
             version, reason, ..
         } = status;
-        let mut awaited = self.rollout.awaited(members);
-        awaited.retain(|_| status.stage.is_open());
-        let since = self.blocked_since.unwrap_or_else(now);
-        self.blocked_since = (!awaited.is_empty()).then_some(since);
+        let awaited = self.rollout.awaited(members);
+        let running = match &status.accepted {
+            Some(accepted) => format!("Version {accepted} runs"),
+            None => "This member has no other version, so it is not ready".to_owned(),
+        };
         let mut detail = format!("version {version}");
         let mut fault = &IN_PROGRESS;
         if status.stage == Stage::Refused {
-            let accepted = &self.rollout.decision().version;
             detail += &format!(
-                " is refused on {reason}. Version {accepted} runs. If the effect is intended, run `alloy reload --force={version}`"
+                " is refused on {reason}. {running}. If the effect is intended, run `alloy reload --force={version}`"
             );
             fault = &REFUSED;
+        } else if status.accepted.is_none() {
+            detail += &format!(" has to pass a trial on another member. {running}");
         } else if let Some(first) = awaited.first() {
             detail += &format!(
-                " waits for members with other files ({}), such as {first}",
+                " waits at most five minutes for members with other files ({}), such as {first}",
                 awaited.len()
             );
-            if now() >= since + FILES_PATIENCE {
-                fault = &BLOCKED;
-            }
         } else if !reason.is_empty() {
             detail += &format!(" is tried again after a fault on {reason}");
         }
-        self.problem.set(fault, self.pending().map(|_| &detail));
+        self.problem
+            .set(fault, status.is_pending().then_some(&detail));
         detail
     }
 
-    /// Saves the accepted version, unless the file has it.
+    /// Saves the accepted version, unless the file has it. Without one, it removes the file.
     async fn save(&mut self, graph: &Inner) {
         let refused = self.pending().filter(|it| it.stage == Stage::Refused);
         let notes = Notes {
             refusal: refused.map(|status| (status.version, status.reason)),
             earlier: self.rollout.earlier().to_vec(),
             files: graph.status().files(),
+            may_be_foreign: false,
         };
-        let wanted = Some((self.accepted.name.clone(), notes.clone()));
+        let accepted = &self.rollout.status().accepted;
+        let wanted = Some((accepted.clone(), notes.clone()));
         // A version that does not load is not a good one.
         if self.saved == wanted || self.failed.is_some() {
             return;
         }
-        let (snapshot, storage) = (self.accepted.snapshot.clone(), graph.storage().to_owned());
+        let snapshot = accepted
+            .as_ref()
+            .map(|name| self.versions[name].snapshot.clone());
+        let storage = graph.storage().to_owned();
+        let Some(snapshot) = snapshot else {
+            self.saved = wanted;
+            return blocking(move || Snapshot::remove_saved(&storage)).await;
+        };
         let result = blocking(move || snapshot.save(&storage, &notes)).await;
         if result.is_ok() {
             self.saved = wanted;
@@ -340,15 +361,14 @@ impl Staging {
     }
 }
 
-/// Waits until a member that knows the cluster's version is in the view. Returns `None` if there is none.
-async fn running_members(graph: &Inner) -> Option<Vec<(String, Status)>> {
+/// Waits until a member that runs a version is in the view, or the time for that is over.
+async fn wait_for_running_members(graph: &Inner) {
     let deadline = now() + JOIN_PATIENCE;
     while graph.ownership().has_cluster() && now() < deadline {
         let members = graph.ownership().rollout_statuses();
-        if members.iter().any(|(_, status)| status.decision.is_some()) {
-            return Some(members);
+        if members.iter().any(|(_, status)| status.accepted.is_some()) {
+            return;
         }
         tokio::time::sleep(POLL_BUSY).await;
     }
-    None
 }

@@ -11,7 +11,7 @@ pub(crate) mod survey;
 use std::sync::{Mutex, MutexGuard};
 
 pub use alloy_cluster::{delivery, timeouts};
-pub use announcement::{Decision, Stage, Status};
+pub use announcement::{Stage, Status};
 pub use finished_work::FinishedWork;
 pub use handover_only::{is_handover_only, set_handover_only};
 pub use key_changes::KeyChanges;

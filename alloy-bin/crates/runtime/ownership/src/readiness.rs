@@ -60,6 +60,19 @@ impl Ownership {
         *self.discovering() = Some(Vec::new());
     }
 
+    /// Gives up this member's share of the keys. It can wait for its discovery and be activated again.
+    #[doc(hidden)]
+    pub async fn give_up_share(&self) {
+        *self.discovering() = None;
+        self.membership().set_phase(Phase::Joining).await;
+    }
+
+    /// True if this member is not active, and its work on all shared keys has ended.
+    #[doc(hidden)]
+    pub fn has_no_share(&self) -> bool {
+        self.is_joining() && self.is_drained()
+    }
+
     /// Sets the discovery components that have not answered yet. Returns true if the member waits for them, which it
     /// does only once.
     pub fn report_discovery(&self, awaited: Vec<Arc<str>>) -> bool {

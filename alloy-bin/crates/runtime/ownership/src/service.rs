@@ -260,7 +260,7 @@ impl Ownership {
         lock(&self.inner.discovering)
     }
 
-    /// True until this member takes its share of the keys for the first time.
+    /// True until this member takes its share of the keys, and again when it has given it up.
     #[doc(hidden)]
     pub fn is_joining(&self) -> bool {
         let view = self.inner.membership.view();
@@ -291,17 +291,19 @@ impl Ownership {
         else {
             return;
         };
-        self.inner.waits.notified().await;
-        let members = self.inner.membership.view().members().len();
-        tracing::info!(
-            members,
-            wanted,
-            "waiting for members (--cluster.wait-for-size)"
-        );
-        // If too few members come, the cluster has reported this, and the node continues.
-        let patience = patience.unwrap_or(Duration::MAX);
-        let _enough_or_logged = cluster.wait_for_size(*wanted, patience).await;
-        self.become_active().await;
+        loop {
+            self.inner.waits.notified().await;
+            let members = self.inner.membership.view().members().len();
+            tracing::info!(
+                members,
+                wanted,
+                "waiting for members (--cluster.wait-for-size)"
+            );
+            // If too few members come, the cluster has reported this, and the node continues.
+            let patience = patience.unwrap_or(Duration::MAX);
+            let _enough_or_logged = cluster.wait_for_size(*wanted, patience).await;
+            self.become_active().await;
+        }
     }
 
     /// Makes this node active, unless it leaves.
@@ -582,7 +584,7 @@ impl Ownership {
         }
     }
 
-    fn is_drained(&self) -> bool {
+    pub(super) fn is_drained(&self) -> bool {
         self.clustered_shards()
             .iter()
             .all(|core| core.lock().handover.is_drained())

@@ -1,14 +1,14 @@
 //! The metadata of a member: the hash of its configuration, and its part in a rollout.
 //!
 //! ```text
-//! HASH                                           no staged rollouts
-//! HASH STAGE VERSION +WORK [REASON] (DECISION)   WORK is hexadecimal; DECISION is GENERATION/FOUNDED/VERSION/FORCED
-//! HASH STAGE VERSION WORK [REASON]               an older member, which decides for itself
+//! HASH                                                    no staged rollouts
+//! HASH STAGE VERSION WORK REASON (ROUND/ACCEPTED/UNSET)   WORK has 17 hexadecimal digits
+//! HASH STAGE VERSION +WORK REASON (DECISION)              version 0.4.0
+//! HASH STAGE VERSION WORK REASON                          version 0.3.0
 //! ```
 //!
-//! An older member ignores the plus sign, and takes the decision for a part of the reason, which it may repeat.
-
-use std::cmp::Reverse;
+//! Older members take the part in parentheses for a part of the reason, and may repeat it. They never write 17 digits.
+//! Version 0.4.0 takes this member for one of 0.3.0, so it follows the verdicts and asks for no files.
 
 use alloy_cluster::{Member, Phase, View};
 
@@ -16,11 +16,13 @@ use crate::Ownership;
 
 /// The most bytes of a reason. Metadata has 512 bytes, of which the other fields take at most 167.
 const REASON_BYTES_MAX: usize = 340;
+const WORK_DIGITS: usize = 17;
 
 /// The progress of a member with one version of the configuration.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Stage {
     /// The member has read the version, and still observes the accepted one.
+    #[default]
     Observing,
     /// The member has read the version, and is ready to try it.
     Waiting,
@@ -30,9 +32,9 @@ pub enum Stage {
     Passed,
     /// The version has failed on some member, and does not run here.
     Refused,
-    /// The version is that of the cluster.
+    /// The version runs, and no trial takes it back.
     Accepted,
-    /// The version is that of the cluster without a trial: it is a revert, or an operator has ordered it.
+    /// The version is accepted without a trial: it is a revert, or an operator has ordered it.
     Forced,
 }
 
@@ -71,72 +73,74 @@ impl Stage {
     }
 }
 
-/// The version that a cluster runs outside of trials. The order of the fields tells which of two decisions holds.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Decision {
-    /// This number rises with each decision, also with one to keep the version.
-    pub(super) generation: u64,
-    /// The start of the first member, in seconds since the Unix epoch. A member that has started alone follows an older one.
-    pub(super) founded_s: Reverse<u64>,
-    /// The version.
-    pub version: String,
-    /// True if the version was accepted without a trial.
-    pub is_forced: bool,
-}
-
-impl Decision {
-    fn decode(text: &str) -> Option<Decision> {
-        let mut fields = text.split('/');
-        Some(Decision {
-            generation: fields.next()?.parse().ok()?,
-            founded_s: Reverse(fields.next()?.parse().ok()?),
-            version: fields.next()?.to_owned(),
-            is_forced: fields.next()? == "1",
-        })
-    }
-
-    fn encode(&self) -> String {
-        let (founded_s, is_forced) = (self.founded_s.0, u8::from(self.is_forced));
-        format!(
-            "{}/{founded_s}/{}/{is_forced}",
-            self.generation, self.version
-        )
-    }
-}
-
 /// A member's part in the rollout of one version.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Status {
     /// The progress.
     pub stage: Stage,
     /// The version: a short hash of the configuration's files.
     pub version: String,
-    /// Each component has a bit by the hash of its id. The bit is clear if the component passes no data on here.
+    /// Each component has a bit by the hash of its id. The bit is clear if the component passes no data on here. A member
+    /// that has merely started with its version has no bits.
     pub work: u64,
     /// The reason for a refusal, or for the repetition of a trial. It begins with the name of the member that found it.
     pub reason: String,
-    /// The last decision that the member knows. An older member has none.
-    pub decision: Option<Decision>,
+    /// The version that the member runs outside of trials. It is empty if an older member does not name it.
+    pub accepted: Option<String>,
+    /// This number rises whenever a trial of the version fails, and when an operator has it repeated.
+    pub(super) round: u64,
+    /// Each environment variable that the version reads has a bit, which is set if the member lacks the variable.
+    pub(super) unset_variables: u64,
+    /// True for a member of 0.4.0 or before. Its verdicts count, but nobody waits for it.
+    pub(super) is_older: bool,
 }
 
 impl Status {
+    /// True if the member has not accepted the version.
+    pub fn is_pending(&self) -> bool {
+        !matches!(self.stage, Stage::Accepted | Stage::Forced)
+    }
+
+    pub(super) fn has_accepted(&self, version: &str) -> bool {
+        self.accepted.as_deref() == Some(version)
+    }
+
+    pub(super) fn has_passed_everywhere(&self) -> bool {
+        self.stage == Stage::Accepted && self.work != 0
+    }
+
+    pub(super) fn is_refused_by(&self, name: &str) -> bool {
+        let finder = self.reason.split_once(": ").map(|(finder, _)| finder);
+        self.stage == Stage::Refused && finder == Some(name)
+    }
+
     /// Reads a member's status. A stage of a newer version counts as none.
     pub(super) fn of(member: &Member) -> Option<Status> {
         let text = std::str::from_utf8(&member.metadata).ok()?;
         let mut fields = text.splitn(5, ' ').skip(1);
         let (name, version, work) = (fields.next()?, fields.next()?, fields.next()?);
-        let (mut reason, mut decision) = (fields.next().unwrap_or_default(), None);
-        if work.starts_with('+') {
-            let (before, encoded) = reason.strip_suffix(')')?.rsplit_once(" (")?;
-            (reason, decision) = (before, Some(Decision::decode(encoded)?));
+        let (mut reason, mut details) = (fields.next().unwrap_or_default(), "");
+        if work.starts_with('+') || work.len() == WORK_DIGITS {
+            (reason, details) = reason.strip_suffix(')')?.rsplit_once(" (")?;
         }
-        Some(Status {
+        let mut status = Status {
             stage: Stage::ALL.into_iter().find(|stage| stage.name() == name)?,
             version: version.to_owned(),
             work: u64::from_str_radix(work, 16).ok()?,
             reason: reason.to_owned(),
-            decision,
-        })
+            is_older: work.starts_with('+') || work.len() != WORK_DIGITS,
+            ..Status::default()
+        };
+        if status.is_older {
+            let accepted = if status.is_pending() { "" } else { version };
+            status.accepted = Some(accepted.to_owned());
+        } else {
+            let mut details = details.split('/');
+            status.round = details.next()?.parse().ok()?;
+            status.accepted = Some(details.next()?.to_owned()).filter(|it| !it.is_empty());
+            status.unset_variables = u64::from_str_radix(details.next()?, 16).ok()?;
+        }
+        Some(status)
     }
 
     /// Cuts a reason, so that it fits into the metadata.
@@ -165,13 +169,15 @@ impl Announcement {
             version,
             work,
             reason,
+            round,
+            unset_variables,
             ..
         } = status;
         let (hash, stage) = (&self.hash, status.stage.name());
-        match status.decision.as_ref().map(Decision::encode) {
-            Some(decision) => format!("{hash} {stage} {version} +{work:x} {reason} ({decision})"),
-            None => format!("{hash} {stage} {version} {work:x} {reason}"),
-        }
+        let accepted = status.accepted.as_deref().unwrap_or_default();
+        format!(
+            "{hash} {stage} {version} {work:0WORK_DIGITS$x} {reason} ({round}/{accepted}/{unset_variables:x})"
+        )
     }
 }
 

@@ -1,7 +1,7 @@
-//! The protocol of a staged rollout, without I/O, timers or a coordinator.
+//! The protocol of a staged rollout, without I/O or a coordinator.
 //!
-//! Each member announces one [`Status`]: the cluster's last [`Decision`] as it knows it, and the stage of the version in
-//! its own files. The highest decision in a view holds for all members.
+//! A member runs only versions that its own files have had. It announces one [`Status`], and its verdict about a version
+//! binds only the members whose files have that version.
 //!
 //! ```text
 //! Observing ──► Waiting ──► Trying ──► Passed ──► Accepted     all members have passed
@@ -10,21 +10,21 @@
 //! any stage ────────────────────────────────────► Forced       a revert, or an operator's order
 //! ```
 //!
-//! A trial runs only while all members have the same files. The member with the most work tries first, and then all
-//! others. If the versions divide shared work differently, all members try at once.
+//! The member with the most work tries first, and then all others. If the versions divide shared work differently, all
+//! members try at once. A refusal ends with the process that has found it, because its cause may be in that process.
 
 use std::cmp::Reverse;
+use std::time::{Duration, Instant};
 
-use super::announcement::{Decision, Stage, Status};
+use super::announcement::{Stage, Status};
 
 /// The number of earlier versions that load without a trial. Helm keeps as many revisions.
 const EARLIER_MAX: usize = 10;
-
-/// The steps by which a decision raises the generation. Of two decisions that members take without knowing of each
-/// other, going back outranks accepting, and an order outranks both.
-const ACCEPT: u64 = 1;
-const GO_BACK: u64 = 2;
-const FORCE: u64 = 3;
+/// The longest wait for members that have the same accepted version and other files. A kubelet brings files within two minutes.
+const FILES_PATIENCE: Duration = Duration::from_secs(300);
+/// The time in which a refusal takes back a version that a member runs without a trial. It covers the wait for files, and
+/// the trials of the others. Later, one outdated member must not be able to stop a whole cluster.
+const PROVISIONAL_TIME: Duration = Duration::from_secs(900);
 
 /// The result of a trial on one member.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,40 +50,49 @@ pub enum Beginning {
 #[derive(Debug)]
 pub struct Rollout {
     me: String,
-    decision: Decision,
+    /// The status that the member announces. Its version stays while it is on trial, even if the files change.
+    own: Status,
     /// The versions that were accepted before, the oldest first.
     earlier: Vec<String>,
-    /// The version in the member's files, if they are valid. It stays while it is on trial.
-    files: Option<String>,
-    /// The stage of that version, unless it is the accepted one.
-    stage: Stage,
-    work: u64,
-    /// The reason for a refusal, or for the repetition of a trial.
-    reason: String,
+    /// True until the member has decided whether it starts with its files.
+    is_starting: bool,
+    provisional: Option<Provisional>,
+    /// True if the member has started with its version while others ran another one. A return to it needs a trial.
+    is_ahead: bool,
+    /// The time since which other members have other files.
+    awaiting_since: Option<Instant>,
+}
+
+/// The state of a member that has started with its files, which other members may still refuse.
+#[derive(Debug)]
+struct Provisional {
+    until: Instant,
+    saved: Option<String>,
 }
 
 impl Rollout {
-    /// Creates the protocol for a member that has started with `version`, at a time in seconds since the Unix epoch.
-    pub fn new(me: &str, version: &str, started_s: u64) -> Self {
-        Rollout {
+    /// Creates the protocol for a member whose first configuration has the version `first`. If that is not the saved version,
+    /// the member runs it unless the other members tell otherwise.
+    pub fn new(me: &str, first: &str, saved: Option<&str>) -> Self {
+        let mut rollout = Rollout {
             me: me.to_owned(),
-            decision: Decision {
-                generation: 0,
-                founded_s: Reverse(started_s),
-                version: version.to_owned(),
-                is_forced: false,
+            own: Status {
+                accepted: saved.map(str::to_owned),
+                ..Status::default()
             },
             earlier: Vec::new(),
-            files: None,
-            stage: Stage::Observing,
-            work: 0,
-            reason: String::new(),
-        }
+            is_starting: saved != Some(first),
+            provisional: None,
+            is_ahead: false,
+            awaiting_since: None,
+        };
+        rollout.turn_to(first);
+        rollout
     }
 
-    /// Returns the last decision.
-    pub fn decision(&self) -> &Decision {
-        &self.decision
+    /// Returns the status that the member has to announce.
+    pub fn status(&self) -> &Status {
+        &self.own
     }
 
     /// Returns the versions that were accepted before, the oldest first.
@@ -91,37 +100,30 @@ impl Rollout {
         &self.earlier
     }
 
-    /// Returns the version that the member has to run.
-    pub fn wanted(&self) -> &str {
-        let tried = self.new_version().filter(|_| self.stage.is_on_trial());
-        tried.unwrap_or(&self.decision.version)
-    }
-
-    /// Returns the status that the member has to announce.
-    pub fn status(&self) -> Status {
-        let (stage, work) = match self.new_version() {
-            Some(_) => (self.stage, self.work),
-            None if self.decision.is_forced => (Stage::Forced, 0),
-            // An older member follows without a trial if the work of an accepted version covers its own.
-            None if self.decision.generation > 0 => (Stage::Accepted, u64::MAX),
-            None => (Stage::Accepted, 0),
-        };
-        Status {
-            stage,
-            version: self.new_version().unwrap_or(self.wanted()).to_owned(),
-            work,
-            reason: self.reason.clone(),
-            decision: Some(self.decision.clone()),
+    /// Returns the version that the member has to run. Without one, it must not be ready.
+    pub fn wanted(&self) -> Option<&str> {
+        match self.own.stage.is_on_trial() {
+            true => Some(&self.own.version),
+            false => self.own.accepted.as_deref(),
         }
     }
 
-    /// Returns the members whose files have another version than those of this member.
+    /// True if the member may still have to load this version.
+    pub fn needs(&self, version: &str) -> bool {
+        let saved = self.provisional.as_ref().and_then(|it| it.saved.as_deref());
+        self.own.version == version || self.own.has_accepted(version) || saved == Some(version)
+    }
+
+    /// Returns the members that have the same accepted version as this one, and other files.
     pub fn awaited<'a>(&self, members: &'a [(String, Status)]) -> Vec<&'a str> {
-        let version = self.status().version;
-        let others = self
-            .others(members)
-            .filter(|(_, status)| status.decision.is_some() && status.version != version);
-        others.map(|(name, _)| name.as_str()).collect()
+        let mut names = Vec::new();
+        for (name, status) in self.others(members) {
+            let is_alike = !status.is_older && status.accepted == self.own.accepted;
+            if is_alike && status.version != self.own.version && self.own.stage.is_open() {
+                names.push(name.as_str());
+            }
+        }
+        names
     }
 
     /// Returns the work of the other members on which the new version runs.
@@ -135,188 +137,230 @@ impl Rollout {
         work
     }
 
-    /// Handles the versions that were accepted before this member started.
-    pub fn handle_earlier(&mut self, versions: Vec<String>) {
-        versions.into_iter().for_each(|one| self.remember(one));
+    /// Handles what the member has saved before its start: the earlier versions, and a refused version with the reason. One
+    /// more failed trial refuses that version again.
+    pub fn handle_saved(&mut self, earlier: Vec<String>, refusal: Option<(String, String)>) {
+        earlier.into_iter().for_each(|one| self.remember(one));
+        if let Some((version, reason)) = refusal
+            && self.own.is_pending()
+            && self.own.version == version
+        {
+            self.own.reason = Status::cut(&reason);
+        }
     }
 
-    /// Handles the version that the member's files have now. `None` stands for files that cannot be loaded. Returns false
-    /// if a trial has to end first, which only a revert interrupts; then call this again later.
-    pub fn handle_files(&mut self, version: Option<&str>) -> bool {
-        if self.files.as_deref() == version {
-            return true;
+    /// Handles the version that the member's files have now, with [its unset variables](Status::unset_variables). `None`
+    /// stands for invalid files. Only a revert interrupts a trial, so call this again at each step.
+    pub fn handle_files(&mut self, files: Option<(&str, u64)>) {
+        let accepted = self.own.accepted.clone();
+        let Some((version, unset_variables)) = files else {
+            if let Some(accepted) = accepted
+                && self.own.is_pending()
+                && !self.own.stage.is_on_trial()
+            {
+                self.turn_to(&accepted);
+            }
+            return;
+        };
+        let is_revert = self.earlier.iter().any(|one| one == version);
+        if self.own.version != version {
+            if self.own.stage.is_on_trial() && !is_revert && !self.own.has_accepted(version) {
+                return;
+            }
+            self.provisional = None;
+            self.is_starting |= accepted.is_none();
+            self.turn_to(version);
+            if is_revert && self.own.is_pending() {
+                self.accept(Stage::Forced);
+            }
         }
-        let has_run = |version| version == self.decision.version || self.is_earlier(version);
-        if self.stage.is_on_trial() && !version.is_some_and(has_run) {
-            return false;
-        }
-        // The first files of a member may be outdated, so they are no revert.
-        let is_change = self.files.is_some();
-        self.files = version.map(str::to_owned);
-        self.begin();
-        if is_change && self.is_revert() {
-            self.accept(FORCE);
-        }
-        true
-    }
-
-    /// Handles a refusal that the member has saved before a restart.
-    pub fn handle_saved_refusal(&mut self, version: &str, reason: &str) {
-        if self.new_version() == Some(version) {
-            self.stage = Stage::Refused;
-            self.reason = Status::cut(reason);
-        }
+        self.own.unset_variables = unset_variables;
     }
 
     /// Handles the components that pass data on. The first call tells that the accepted version has been observed.
     pub fn handle_work(&mut self, work: u64) {
-        if self.stage == Stage::Observing {
-            (self.stage, self.work) = (Stage::Waiting, work);
-        } else if self.stage.is_on_trial() {
+        if self.own.stage == Stage::Observing && self.own.accepted.is_some() {
+            (self.own.stage, self.own.work) = (Stage::Waiting, work);
+        } else if self.own.stage.is_on_trial() {
             // The work of waiting members stays as it is, so that all agree on their order.
-            self.work = work;
+            self.own.work = work;
         }
     }
 
     /// Handles the result of the trial on this member.
     pub fn handle_verdict(&mut self, verdict: Verdict) {
-        if !self.stage.is_on_trial() {
+        if !self.own.stage.is_on_trial() {
             return;
         }
         let (stage, reason) = match verdict {
-            Verdict::Passed => return self.stage = Stage::Passed,
-            Verdict::Doubtful(reason) if self.reason.is_empty() => (Stage::Observing, reason),
+            Verdict::Passed => return self.own.stage = Stage::Passed,
+            Verdict::Doubtful(reason) if self.own.reason.is_empty() => (Stage::Observing, reason),
             Verdict::Doubtful(reason) | Verdict::Failed(reason) => (Stage::Refused, reason),
         };
-        self.go_back(stage, &format!("{}: {reason}", self.me));
+        let reason = format!("{}: {reason}", self.me);
+        self.begin_round(self.own.round.saturating_add(1), &reason);
+        self.own.stage = stage;
     }
 
     /// Handles an operator's order to try a refused version again.
     pub fn handle_retry(&mut self) {
-        if self.stage == Stage::Refused {
-            self.go_back(Stage::Observing, "");
+        self.is_starting |= self.own.accepted.is_none();
+        if self.own.stage == Stage::Refused {
+            self.begin_round(self.own.round.saturating_add(1), "");
         }
     }
 
     /// Handles an operator's order to run the version in the member's files.
     pub fn handle_force(&mut self, version: &str) {
-        self.files = Some(version.to_owned());
-        self.accept(FORCE);
-    }
-
-    /// Takes the decision of the running members at the start, even if this member's clock says that it is older.
-    pub fn handle_running(&mut self, members: &[(String, Status)]) {
-        if let Some(decision) = self.highest(members) {
-            self.adopt(decision.clone());
-        }
+        self.turn_to(version);
+        self.accept(Stage::Forced);
     }
 
     /// Decides from the statuses of the members. Call it whenever they or this member's status may have changed.
-    pub fn handle_members(&mut self, members: &[(String, Status)], beginning: Beginning) {
-        if let Some(decision) = self.highest(members).filter(|it| **it > self.decision) {
-            self.adopt(decision.clone());
+    pub fn handle_members(
+        &mut self,
+        now: Instant,
+        members: &[(String, Status)],
+        beginning: Beginning,
+    ) {
+        let peers = self.peers(members);
+        let refusal = self.refusal(&peers);
+        self.provisional.take_if(|it| now >= it.until);
+        if let Some(provisional) = self.provisional.take_if(|_| refusal.is_some()) {
+            (self.own.accepted, self.is_ahead) = (provisional.saved, false);
+            self.begin_round(0, "");
         }
-        if self.new_version().is_none() {
+        if self.own.is_pending() {
+            self.follow_rounds(&peers);
+        }
+        if !self.own.is_pending() {
+            // No verdict takes back an accepted version.
+        } else if peers.iter().any(|(_, it)| it.stage == Stage::Forced) {
+            self.accept(Stage::Forced);
+        } else if self.own.is_refused_by(&self.me) {
+            // Only a new round or a new process ends this refusal.
+        } else if let Some(reason) = refusal {
+            (self.own.stage, self.own.reason) = (Stage::Refused, reason.to_owned());
+        } else if peers.iter().any(|(_, it)| it.has_passed_everywhere()) {
+            self.accept(Stage::Accepted);
+        } else if self.may_start_with_files(members, &peers) {
+            self.start_with_files(now, members);
+        } else if self.own.stage == Stage::Refused {
+            self.own.stage = Stage::Observing;
+        } else if self.own.accepted.is_some() {
+            self.advance(now, members, beginning);
+        }
+        self.is_starting = false;
+    }
+
+    /// Returns the reason of a member that has found a fault in the newest round.
+    fn refusal<'a>(&self, peers: &[&'a (String, Status)]) -> Option<&'a str> {
+        let rounds = peers.iter().map(|(_, status)| status.round);
+        let newest = rounds.fold(self.own.round, u64::max);
+        let finder = peers.iter().find(|(name, status)| {
+            status.is_refused_by(name) && (status.is_older || status.round == newest)
+        });
+        finder.map(|(_, status)| status.reason.as_str())
+    }
+
+    /// Joins the newest round, and learns why it has begun.
+    fn follow_rounds(&mut self, peers: &[&(String, Status)]) {
+        for (_, status) in peers.iter().filter(|(_, status)| !status.is_older) {
+            if status.round > self.own.round {
+                self.begin_round(status.round, &status.reason);
+            } else if status.round == self.own.round && self.own.reason.is_empty() {
+                self.own.reason.clone_from(&status.reason);
+            }
+        }
+    }
+
+    /// True if a member that runs nothing yet has no trial to wait for.
+    fn may_start_with_files(
+        &self,
+        members: &[(String, Status)],
+        peers: &[&(String, Status)],
+    ) -> bool {
+        let is_disputed = peers
+            .iter()
+            .any(|(_, status)| status.is_pending() && status.accepted.is_some());
+        if let Some(saved) = &self.own.accepted {
+            let is_in_use = self.others(members).any(|(_, it)| it.has_accepted(saved));
+            return self.is_starting && !is_disputed && !is_in_use;
+        }
+        // A member that has begun to wait goes on waiting if the files of the others are reverted before its own.
+        self.is_starting && !is_disputed
+            || peers.iter().any(|(_, it)| it.stage == Stage::Passed)
+            || !self.runs_another_version(members)
+    }
+
+    fn start_with_files(&mut self, now: Instant, members: &[(String, Status)]) {
+        let saved = self.own.accepted.clone();
+        self.accept(Stage::Accepted);
+        self.own.work = 0;
+        self.is_ahead = self.runs_another_version(members);
+        let until = now + PROVISIONAL_TIME;
+        self.provisional = Some(Provisional { until, saved });
+    }
+
+    /// Takes the next step of a trial.
+    fn advance(&mut self, now: Instant, members: &[(String, Status)], beginning: Beginning) {
+        if self.awaited(members).is_empty() {
+            self.awaiting_since = None;
+        } else if now < *self.awaiting_since.get_or_insert(now) + FILES_PATIENCE {
+            if self.own.stage.is_on_trial() {
+                self.own.stage = Stage::Observing;
+            }
             return;
         }
-        let peers: Vec<_> = self.peers(members).collect();
-        for (_, status) in &peers {
-            if status.stage == Stage::Refused && self.stage != Stage::Refused {
-                self.refuse(&status.reason);
-            } else if self.reason.is_empty() {
-                self.reason.clone_from(&status.reason);
-            }
-        }
-        if !self.awaited(members).is_empty() {
-            if self.stage.is_on_trial() {
-                self.stage = Stage::Observing;
-            }
-        } else if !self.follow_older(members) && self.stage.is_open() {
-            self.advance(members, beginning);
-        }
-    }
-
-    /// Follows the decision of a member of an older version, which would not follow this one. Returns false without one.
-    fn follow_older(&mut self, members: &[(String, Status)]) -> bool {
-        for (_, status) in self.others(members) {
-            if status.decision.is_some() || self.files.as_ref() != Some(&status.version) {
-                continue;
-            }
-            match status.stage {
-                Stage::Forced => self.accept(FORCE),
-                Stage::Accepted if self.stage.is_open() => self.accept(ACCEPT),
-                Stage::Refused if self.stage.is_open() => {
-                    self.go_back(Stage::Refused, &status.reason)
-                }
-                _ => continue,
-            }
-            return true;
-        }
-        false
-    }
-
-    /// Takes the next step of a trial. All members have the same files.
-    fn advance(&mut self, members: &[(String, Status)], beginning: Beginning) {
-        let own = (Reverse(self.work.count_ones()), &self.me);
-        let (mut are_ready, mut have_passed, mut is_first) = (true, true, true);
-        let (mut is_tried, mut has_one_passed) = (false, false);
-        for (name, status) in self.others(members) {
-            let is_current = status.decision.as_ref() == Some(&self.decision);
-            if status.decision.is_some() {
+        let own = (Reverse(self.own.work.count_ones()), &self.me);
+        let mut are_ready = self.own.stage == Stage::Waiting;
+        let mut have_passed = self.own.stage == Stage::Passed;
+        let (mut is_first, mut is_tried, mut has_one_passed) = (true, false, false);
+        for (name, status) in self.peers(members) {
+            let is_current = status.is_older || status.round == self.own.round;
+            is_tried |= is_current && status.stage.is_on_trial();
+            has_one_passed |= is_current && status.stage == Stage::Passed;
+            if !status.is_older && status.is_pending() && status.accepted.is_some() {
                 are_ready &= is_current && status.stage != Stage::Observing;
                 have_passed &= is_current && status.stage == Stage::Passed;
                 is_first &= own < (Reverse(status.work.count_ones()), name);
             }
-            if is_current
-                || status.decision.is_none() && self.files.as_ref() == Some(&status.version)
-            {
-                is_tried |= status.stage.is_on_trial();
-                has_one_passed |= status.stage == Stage::Passed;
-            }
         }
-        are_ready &= self.stage == Stage::Waiting;
         let may_try = match beginning {
             Beginning::One => has_one_passed || are_ready && is_first && !is_tried,
             Beginning::All => is_tried || are_ready,
         };
-        if self.stage == Stage::Passed && have_passed {
-            self.accept(ACCEPT);
-        } else if may_try && !self.stage.is_on_trial() {
-            self.stage = Stage::Trying;
+        if have_passed {
+            self.accept(Stage::Accepted);
+        } else if may_try && !self.own.stage.is_on_trial() {
+            self.own.stage = Stage::Trying;
         }
     }
 
-    fn accept(&mut self, step: u64) {
-        if let Some(version) = self.files.clone() {
-            self.adopt(Decision {
-                generation: self.decision.generation.saturating_add(step),
-                version,
-                is_forced: step == FORCE,
-                ..self.decision
-            });
+    /// Forgets all verdicts, and deals with this version from now on.
+    fn turn_to(&mut self, version: &str) {
+        version.clone_into(&mut self.own.version);
+        self.awaiting_since = None;
+        self.begin_round(0, "");
+        if self.own.has_accepted(version) {
+            self.own.stage = Stage::Accepted;
         }
     }
 
-    /// Ends the trial on all members.
-    fn go_back(&mut self, stage: Stage, reason: &str) {
-        self.decision.generation = self.decision.generation.saturating_add(GO_BACK);
-        (self.stage, self.reason) = (stage, Status::cut(reason));
+    fn begin_round(&mut self, round: u64, reason: &str) {
+        (self.own.stage, self.own.work) = (Stage::Observing, 0);
+        (self.own.round, self.own.reason) = (round, Status::cut(reason));
     }
 
-    fn refuse(&mut self, reason: &str) {
-        (self.stage, self.reason) = (Stage::Refused, reason.to_owned());
-        // The other side of a split may have accepted the version.
-        self.earlier.retain(|one| Some(one) != self.files.as_ref());
-    }
-
-    fn adopt(&mut self, decision: Decision) {
-        let before = std::mem::replace(&mut self.decision, decision);
-        // A member's first version was never the cluster's if the cluster had another founder.
-        let has_run = before.founded_s == self.decision.founded_s && self.decision.generation > 0;
-        if has_run && before.version != self.decision.version {
-            self.remember(before.version);
+    fn accept(&mut self, stage: Stage) {
+        let before = self.own.accepted.replace(self.own.version.clone());
+        if let Some(before) = before.filter(|it| !self.is_ahead && *it != self.own.version) {
+            self.remember(before);
         }
-        self.begin();
+        self.begin_round(0, "");
+        // Version 0.3.0 follows without a trial if the work of an accepted version covers its own.
+        (self.own.stage, self.own.work) = (stage, u64::MAX);
+        (self.provisional, self.is_ahead) = (None, false);
     }
 
     fn remember(&mut self, version: String) {
@@ -327,42 +371,21 @@ impl Rollout {
         }
     }
 
-    fn begin(&mut self) {
-        (self.stage, self.work) = (Stage::Observing, 0);
-        self.reason.clear();
+    /// True if another member has accepted another version than that in this member's files.
+    fn runs_another_version(&self, members: &[(String, Status)]) -> bool {
+        self.others(members)
+            .any(|(_, it)| it.accepted.is_some() && !it.has_accepted(&self.own.version))
     }
 
-    fn is_revert(&self) -> bool {
-        self.new_version()
-            .is_some_and(|version| self.is_earlier(version))
-    }
-
-    fn is_earlier(&self, version: &str) -> bool {
-        self.earlier.iter().any(|one| one == version)
-    }
-
-    /// Returns the version in the member's files, unless it is the accepted one.
-    fn new_version(&self) -> Option<&str> {
-        let files = self.files.as_deref();
-        files.filter(|version| *version != self.decision.version)
-    }
-
-    fn highest<'a>(&self, members: &'a [(String, Status)]) -> Option<&'a Decision> {
-        let others = self.others(members);
-        others
-            .filter_map(|(_, status)| status.decision.as_ref())
-            .max()
-    }
-
-    /// Returns the other members with the same decision and the same files.
-    fn peers<'a>(
-        &self,
-        members: &'a [(String, Status)],
-    ) -> impl Iterator<Item = &'a (String, Status)> + use<'a> {
-        let (decision, files) = (Some(self.decision.clone()), self.files.clone());
-        self.others(members).filter(move |(_, status)| {
-            status.decision == decision && files.as_ref() == Some(&status.version)
-        })
+    /// Returns the other members with the same files. A member that would stop for a refusal leaves out those that lack one
+    /// of its variables. Otherwise they would refuse a good version, and their replacements would never get ready.
+    fn peers<'a>(&self, members: &'a [(String, Status)]) -> Vec<&'a (String, Status)> {
+        let would_stop = self.own.accepted.is_none() || self.provisional.is_some();
+        let is_peer = |status: &Status| {
+            let lacks_variable = status.unset_variables & !self.own.unset_variables != 0;
+            status.version == self.own.version && !(would_stop && lacks_variable)
+        };
+        self.others(members).filter(|(_, it)| is_peer(it)).collect()
     }
 
     fn others<'a>(

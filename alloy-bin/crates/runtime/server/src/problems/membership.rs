@@ -70,7 +70,7 @@ pub(super) fn list(ownership: &Ownership) -> Vec<Problem> {
         .map(|peer| peer.name.as_str())
         .collect();
     let statuses = ownership.rollout_statuses();
-    let is_rolling_out = statuses.iter().any(|(_, status)| status.stage.is_open());
+    let is_rolling_out = statuses.iter().any(|(_, status)| status.is_pending());
     if !drift.is_empty() && !is_rolling_out {
         let advice = "Give all members the same configuration and reload them.";
         let detail = format!("another one runs on {}", drift.join(", "));

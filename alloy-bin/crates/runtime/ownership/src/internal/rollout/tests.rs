@@ -26,14 +26,22 @@ const RELABELED: &str = "relabeled";
 const BAD: &str = "bad";
 /// This version fails in each trial as an outage would make it fail.
 const UNREACHABLE: &str = "unreachable";
+/// This version fails like `UNREACHABLE` on members that lack its variable.
+const WITH_VARIABLE: &str = "variable";
+const NOTHING: &str = "nothing";
+const VERSIONS: [&str; 6] = [OLD, GOOD, RELABELED, BAD, UNREACHABLE, WITH_VARIABLE];
 const BROKEN_WORK: u64 = 1;
 
 /// An agent. Its files and its saved version outlive the process.
 struct Agent {
     work: u64,
     files: &'static str,
-    saved: &'static str,
+    /// All versions that its files have had.
+    had: BTreeSet<&'static str>,
+    saved: Option<&'static str>,
+    /// The version that runs, or `NOTHING`.
     running: &'static str,
+    has_variable: bool,
     loaded_at: Instant,
     /// The start, until the agent has looked for running members.
     started_at: Option<Instant>,
@@ -49,7 +57,6 @@ struct World {
     agents: BTreeMap<String, Agent>,
     /// The members with the protocol that have loaded each version.
     loaded: BTreeMap<&'static str, BTreeSet<String>>,
-    began: Instant,
     has_outage: bool,
 }
 
@@ -60,7 +67,6 @@ impl World {
         let mut world = World {
             seed,
             draws: 0,
-            began: network.now(),
             network,
             agents: BTreeMap::new(),
             loaded: BTreeMap::new(),
@@ -72,11 +78,13 @@ impl World {
             let agent = Agent {
                 work: *work,
                 files: OLD,
-                saved: OLD,
+                saved: Some(OLD),
+                has_variable: false,
+                had: BTreeSet::from([OLD]),
                 running: OLD,
                 loaded_at: world.network.now(),
                 started_at: None,
-                rollout: Some(Rollout::new(&name, OLD, 0)),
+                rollout: Some(Rollout::new(&name, OLD, Some(OLD))),
                 announced: String::new(),
             };
             world.agents.insert(name, agent);
@@ -112,22 +120,21 @@ impl World {
     fn restart(&mut self, name: &str) {
         self.network.start(name);
         let now = self.network.now();
-        let started_s = (now - self.began).as_secs();
         let agent = self.agent(name);
         agent.started_at = Some(now);
-        agent.running = agent.saved;
-        agent.loaded_at = now;
+        agent.running = NOTHING;
         agent.announced.clear();
         if agent.rollout.is_some() {
-            agent.rollout = Some(Rollout::new(name, agent.saved, started_s));
+            let first = agent.saved.unwrap_or(agent.files);
+            agent.rollout = Some(Rollout::new(name, first, agent.saved));
         }
     }
 
-    /// Replaces a member by one with an empty volume.
+    /// Replaces a member by one with an empty volume, and lets it start.
     fn replace(&mut self, name: &str) {
-        let agent = self.agent(name);
-        agent.saved = agent.files;
+        self.agent(name).saved = None;
         self.restart(name);
+        self.run_for(JOINING + MOMENT);
     }
 
     fn run_for(&mut self, time: Duration) {
@@ -162,39 +169,40 @@ impl World {
             agent.running = agent.files;
             return self.announce(name);
         };
-        rollout.handle_files(Some(agent.files));
+        agent.had.insert(agent.files);
+        let unset_variables = u64::from(agent.files == WITH_VARIABLE && !agent.has_variable);
+        rollout.handle_files(Some((agent.files, unset_variables)));
         if let Some(started_at) = agent.started_at {
-            if rollout.highest(&members).is_none() && now < started_at + JOINING {
+            if rollout.others(&members).next().is_none() && now < started_at + JOINING {
                 return;
             }
-            rollout.handle_running(&members);
             agent.started_at = None;
         }
         let age = now - agent.loaded_at;
+        let lacks_variable = agent.running == WITH_VARIABLE && !agent.has_variable;
         if age >= WINDOW {
             rollout.handle_work(agent.work);
             if agent.running == BAD && agent.work & BROKEN_WORK != 0 {
                 rollout.handle_verdict(Verdict::Failed("nothing passes; ".repeat(50)));
-            } else if agent.running == UNREACHABLE || self.has_outage {
+            } else if agent.running == UNREACHABLE || lacks_variable || self.has_outage {
                 rollout.handle_verdict(Verdict::Doubtful("no answer (503)".to_owned()));
             } else if age >= TRIAL {
                 rollout.handle_verdict(Verdict::Passed);
             }
         }
         let status = rollout.status();
-        let is_relabeled = [&status.version, &rollout.decision.version].map(|it| it == RELABELED);
-        let beginning = match is_relabeled {
-            [false, false] => Beginning::One,
-            _ => Beginning::All,
+        let beginning = match status.version == RELABELED || status.has_accepted(RELABELED) {
+            true => Beginning::All,
+            false => Beginning::One,
         };
-        rollout.handle_members(&members, beginning);
-        rollout.handle_files(Some(agent.files));
+        rollout.handle_members(now, &members, beginning);
+        rollout.handle_files(Some((agent.files, unset_variables)));
         let known = |name: &str| {
-            let all = [OLD, GOOD, RELABELED, BAD, UNREACHABLE];
-            all.into_iter().find(|one| *one == name).unwrap()
+            assert!(agent.had.contains(name), "seed {}: {name}", self.seed);
+            VERSIONS.into_iter().find(|one| *one == name).unwrap()
         };
-        agent.saved = known(&rollout.decision.version);
-        let next = known(rollout.wanted());
+        agent.saved = rollout.status().accepted.as_deref().map(known);
+        let next = rollout.wanted().map_or(NOTHING, known);
         if agent.running != next {
             (agent.running, agent.loaded_at) = (next, now);
             self.loaded.entry(next).or_default().insert(name.to_owned());
@@ -206,7 +214,7 @@ impl World {
         let agent = self.agents.get_mut(name).unwrap();
         let announcement = Announcement {
             hash: format!("{:0>64}", agent.running),
-            status: agent.rollout.as_ref().map(Rollout::status),
+            status: agent.rollout.as_ref().map(Rollout::status).cloned(),
         };
         let metadata = announcement.encode();
         if agent.announced != metadata {
@@ -237,11 +245,15 @@ impl World {
     }
 
     fn all_accept(&self, version: &str) -> bool {
-        self.all_run(version) && self.live().all(|(_, agent)| agent.saved == version)
+        self.all_run(version) && self.live().all(|(_, agent)| agent.saved == Some(version))
     }
 
     fn all_refuse(&self) -> bool {
         self.all_accept(OLD) && self.in_stage(Stage::Refused).len() == self.live().count()
+    }
+
+    fn running(&self) -> Vec<&str> {
+        self.agents.values().map(|agent| agent.running).collect()
     }
 
     fn rollout(&mut self, name: &str) -> &mut Rollout {
@@ -291,7 +303,7 @@ fn a_good_version_runs_on_one_member_first_and_then_on_all() {
 }
 
 #[test]
-fn other_keys_are_loaded_and_reverted_by_all_members_together_whenever_their_files_come() {
+fn other_keys_are_loaded_by_all_members_together_and_reverted_by_each_with_its_files() {
     for seed in seeds() {
         let mut world = World::new(NetworkOptions::healthy(seed), &[0b11; 3]);
         for name in ["m0", "m1", "m2"] {
@@ -304,9 +316,8 @@ fn other_keys_are_loaded_and_reverted_by_all_members_together_whenever_their_fil
         for name in ["m2", "m0", "m1"] {
             world.agent(name).files = OLD;
             world.run_for(MOMENT);
-            assert!(world.all_accept(OLD), "seed {seed}");
-            world.run_for(TRIAL);
-            assert!(world.all_accept(OLD), "seed {seed}");
+            let follows_files = |agent: &Agent| agent.running == agent.files;
+            assert!(world.agents.values().all(follows_files), "seed {seed}");
         }
     }
 }
@@ -384,36 +395,136 @@ fn the_death_of_the_first_member_decides_nothing() {
 }
 
 #[test]
-fn members_with_empty_volumes_keep_the_version_and_the_refusal() {
+fn a_member_without_a_saved_version_runs_nothing_while_its_files_are_refused() {
     for seed in seeds() {
         let mut world = World::new(NetworkOptions::healthy(seed), &[0b11; 3]);
         world.write(BAD, 0);
         world.run_until("all refuse", PROMISED, World::all_refuse);
-        for name in ["m0", "m1", "m2"] {
-            world.replace(name);
-            world.run_until("it follows", WINDOW, World::all_refuse);
-            world.run_for(MOMENT);
+        // If this member has found the fault, another one has to find it again.
+        let name = world.any_name();
+        world.replace(&name);
+        world.run_for(2 * PROMISED);
+        assert_eq!(world.in_stage(Stage::Refused).len(), 3, "seed {seed}");
+
+        for (other, agent) in &mut world.agents {
+            if *other != name {
+                agent.files = OLD;
+            }
         }
         world.run_for(PROMISED);
-        assert!(
-            world.all_refuse() && world.loads_of(BAD) == 1,
-            "seed {seed}"
-        );
+        assert_eq!(world.agent(&name).running, NOTHING, "seed {seed}");
+        world.agent(&name).files = OLD;
+        world.run_until("it starts", MOMENT, |world| world.all_accept(OLD));
     }
 }
 
 #[test]
-fn a_member_with_an_old_volume_follows_and_its_outdated_files_are_no_revert() {
+fn a_member_without_a_saved_version_waits_for_the_first_trial() {
+    for seed in seeds() {
+        let mut world = World::new(NetworkOptions::healthy(seed), &[0b11; 3]);
+        world.write(GOOD, 0);
+        world.first();
+        world.replace("m2");
+        assert_eq!(world.running(), [GOOD, OLD, NOTHING], "seed {seed}");
+        world.run_until("all follow", TRIAL, |world| world.all_run(GOOD));
+        world.run_until("all accept", PROMISED, |world| world.all_accept(GOOD));
+    }
+}
+
+#[test]
+fn a_refusal_stops_a_member_that_has_got_the_files_first_unless_it_has_run_them_for_long() {
+    for (lead, wanted) in [(TRIAL, NOTHING), (PROVISIONAL_TIME, BAD)] {
+        let mut world = World::new(NetworkOptions::healthy(1), &[0b11; 3]);
+        world.agent("m2").files = BAD;
+        world.replace("m2");
+        world.run_for(lead);
+        assert_eq!(world.running(), [OLD, OLD, BAD]);
+        world.write(BAD, 0);
+        world.run_for(PROMISED);
+        assert_eq!(world.running(), [OLD, OLD, wanted]);
+    }
+}
+
+#[test]
+fn a_version_that_only_a_new_member_has_run_is_no_revert() {
+    let mut world = World::new(NetworkOptions::healthy(1), &[0b11; 3]);
+    world.agent("m2").files = BAD;
+    world.replace("m2");
+    world.roll_out(OLD);
+    world.write(BAD, 0);
+    world.run_until("all refuse", PROMISED, World::all_refuse);
+}
+
+#[test]
+fn files_that_have_changed_during_a_restart_are_tried_unless_nobody_runs_the_saved_version() {
+    for (others, wanted) in [(OLD, OLD), (RELABELED, GOOD)] {
+        let mut world = World::new(NetworkOptions::healthy(1), &[0b11; 3]);
+        world.network.crash("m2");
+        world.roll_out(others);
+        world.agent("m2").files = GOOD;
+        world.restart("m2");
+        world.agent("m2").rollout = Some(Rollout::new("m2", GOOD, Some(OLD)));
+        world.run_for(TRIAL);
+        assert_eq!(world.running(), [others, others, wanted]);
+    }
+}
+
+#[test]
+fn a_version_that_needs_a_variable_runs_when_all_members_have_it() {
+    for seed in seeds() {
+        let mut world = World::new(NetworkOptions::healthy(seed), &[0b11; 3]);
+        world.write(WITH_VARIABLE, 0);
+        world.run_until("all refuse", PROMISED, World::all_refuse);
+        let mut names = ["m0", "m1", "m2"];
+        names.rotate_left(seed as usize % 3);
+        for name in names {
+            world.agent(name).has_variable = true;
+            match seed % 2 {
+                0 => world.restart(name),
+                _ => world.replace(name),
+            }
+            let pause = JOINING + Duration::from_secs(world.draw(100));
+            world.run_for(pause);
+            assert_ne!(world.agent(name).running, NOTHING, "seed {seed}");
+        }
+        world.run_until("all accept", PROMISED, |world| {
+            world.all_accept(WITH_VARIABLE)
+        });
+    }
+}
+
+#[test]
+fn an_outdated_member_takes_nobody_back_and_follows_with_its_files() {
     for seed in seeds() {
         let mut world = World::new(NetworkOptions::healthy(seed), &[0b11; 3]);
         world.network.crash("m0");
         world.roll_out(GOOD);
         world.agent("m0").files = OLD;
         world.restart("m0");
-        world.rollout("m0").handle_earlier(vec![OLD.to_owned()]);
-        world.run_for(WINDOW);
-        assert!(world.all_accept(GOOD), "seed {seed}");
+        world.network.partition(&["m0"]);
+        world.run_for(TRIAL);
+        world.network.heal();
+        world.run_for(TRIAL);
+        assert_eq!(world.running(), [OLD, GOOD, GOOD], "seed {seed}");
+        world.agent("m0").files = GOOD;
+        world.run_until("it follows", MOMENT, |world| world.all_accept(GOOD));
     }
+}
+
+#[test]
+fn members_with_files_of_their_own_decide_alone() {
+    let mut world = World::new(NetworkOptions::healthy(1), &[0b11; 3]);
+    world.agent("m0").files = GOOD;
+    world.run_for(FILES_PATIENCE - MOMENT);
+    assert!(world.all_run(OLD));
+    world.run_for(PROMISED);
+    assert_eq!(world.agent("m0").saved, Some(GOOD));
+
+    world.rollout("m0").handle_force(GOOD);
+    world.agent("m0").files = RELABELED;
+    world.run_for(PROMISED);
+    assert_eq!(world.agent("m0").saved, Some(RELABELED));
+    assert_eq!(world.running(), [RELABELED, OLD, OLD]);
 }
 
 #[test]
@@ -429,17 +540,30 @@ fn a_member_without_the_flag_neither_approves_a_version_nor_delays_it() {
 }
 
 #[test]
-fn the_decision_of_an_older_member_holds_for_all() {
-    for (stage, wanted) in [("refused", OLD), ("accepted", GOOD), ("forced", GOOD)] {
-        let mut world = World::new(NetworkOptions::healthy(1), &[0b11; 3]);
-        world.agent("m0").rollout = None;
-        world.write(GOOD, 0);
-        world.first();
-        // An older member repeats the whole reason of a newer one.
-        let metadata = format!("hash {stage} {GOOD} 3 m9: why (99/0/{BAD}/1)");
-        world.network.set_metadata("m0", metadata.as_bytes());
-        world.run_for(MOMENT);
-        assert!(world.all_accept(wanted), "{stage}");
+fn the_verdict_of_an_older_member_binds_the_members_with_its_files() {
+    // Both versions repeat the whole reason of a newer member.
+    let rests = ["3 m0: why (9/old/0)", "+3 m0: why (9/old/0) (99/0/good/1)"];
+    let verdicts = [
+        ("refused", GOOD, OLD),
+        ("accepted", GOOD, GOOD),
+        ("forced", GOOD, GOOD),
+    ];
+    for rest in rests {
+        for (stage, version, wanted) in verdicts {
+            let mut world = World::new(NetworkOptions::healthy(1), &[0b11; 3]);
+            world.agent("m0").rollout = None;
+            world.write(GOOD, 0);
+            world.first();
+            for (version, wanted) in [(BAD, None), (version, Some(wanted))] {
+                let metadata = format!("hash {stage} {version} {rest}");
+                world.network.set_metadata("m0", metadata.as_bytes());
+                world.run_for(MOMENT);
+                match wanted {
+                    Some(wanted) => assert!(world.all_accept(wanted), "{metadata}"),
+                    None => assert_eq!(world.in_stage(Stage::Trying).len(), 1, "{metadata}"),
+                }
+            }
+        }
     }
 }
 
@@ -458,7 +582,7 @@ fn only_a_revert_interrupts_a_trial_on_all_members() {
 }
 
 #[test]
-fn a_refusal_on_one_side_of_a_split_takes_the_other_back() {
+fn the_sides_of_a_split_keep_their_verdicts_until_a_revert() {
     for seed in seeds() {
         let mut world = World::new(NetworkOptions::healthy(seed), &[0b10, 0b10, 0b11, 0b11]);
         world.network.partition(&["m0", "m1"]);
@@ -467,9 +591,10 @@ fn a_refusal_on_one_side_of_a_split_takes_the_other_back() {
             world.in_stage(Stage::Accepted).len() == 2
         });
         world.network.heal();
-        world.run_until("all refuse", PROMISED, World::all_refuse);
-        world.run_for(TRIAL);
-        assert!(world.all_refuse(), "seed {seed}");
+        world.run_for(PROMISED);
+        assert_eq!(world.running(), [BAD, BAD, OLD, OLD], "seed {seed}");
+        world.write(OLD, 0);
+        world.run_until("all go back", MOMENT, |world| world.all_accept(OLD));
     }
 }
 
@@ -497,7 +622,7 @@ fn kills_splits_and_restarts_never_let_a_bad_version_in_or_keep_a_good_one_out()
             }
             let pause = Duration::from_secs(world.draw(60));
             world.run_for(pause);
-            let is_safe = world.agents.values().all(|agent| agent.saved != BAD);
+            let is_safe = world.agents.values().all(|agent| agent.saved != Some(BAD));
             assert!(is_safe, "seed {seed}");
         }
         world.network.heal();
