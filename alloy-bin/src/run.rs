@@ -30,7 +30,7 @@ use crate::server::{self, Divert, Listener};
 use crate::service_manager::ServiceManager;
 use crate::storage;
 use crate::telemetry::{Collect, Page};
-use alloy_server::internal::leave_work_to;
+use alloy_server::internal::{leave_work_to, refuse_other_sites};
 use alloy_system::internal::OwnThread;
 use alloy_system::{Fault, finished, inherit, report_panics, set_fault, spawn, supervise};
 
@@ -218,6 +218,8 @@ async fn serve(mut flags: RunFlags, mut more: MoreFlags) -> anyhow::Result<ExitC
         CancellationToken::new(),
     );
     let routes = more.ui_path_prefix.apply(server::router(state.clone()));
+    more.allowed_hosts.push(hostname);
+    let routes = refuse_other_sites(more.allowed_hosts, routes);
     let mut serving = Some(http_thread.handle().spawn(inherit(listener.serve(
         leave_work_to(Handle::current(), routes),
         front,

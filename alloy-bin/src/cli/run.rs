@@ -96,6 +96,14 @@ pub(crate) struct MoreFlags {
         default_value = "/"
     )]
     pub(crate) ui_path_prefix: PathPrefix,
+    /// Further host names under which browsers may reach the HTTP server on a loopback address, separated by commas.
+    /// localhost and the machine's name always work.
+    #[arg(
+        long = "server.http.allowed-hosts",
+        value_name = "NAMES",
+        value_delimiter = ','
+    )]
+    pub(crate) allowed_hosts: Vec<String>,
     /// A folder that is used instead of --storage.path if an agent has stored data in it.
     #[arg(long = "storage.previous-path", value_name = "DIR")]
     pub(crate) previous_storage: Option<PathBuf>,
@@ -166,6 +174,7 @@ impl Default for MoreFlags {
             staged_rollout: false,
             trial_time: None,
             ui_path_prefix: PathPrefix::default(),
+            allowed_hosts: Vec::new(),
             previous_storage: None,
             volume_bytes: None,
             is_storage_ephemeral: false,

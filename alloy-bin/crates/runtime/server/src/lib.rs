@@ -28,6 +28,7 @@
 //! | `ui/` | the web user interface |
 //! | `settings.rs` | the `http` block |
 //! | `front.rs` | TLS and passwords between the port and the routes |
+//! | `other_sites.rs` | refuses what a browser asks for on behalf of another site |
 //! | `tls.rs` | converts the block to a rustls configuration, again whenever a file changes |
 //! | `internal.rs` | items for the agent's other crates |
 #![forbid(unsafe_code)]
@@ -43,6 +44,7 @@ mod intake;
 #[doc(hidden)]
 pub mod internal;
 mod listener;
+mod other_sites;
 mod passwords;
 mod port;
 mod prefix;

@@ -9,6 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use hyper::body::Incoming;
+use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use rustls::ServerConfig;
@@ -22,6 +24,7 @@ use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use tokio_util::sync::CancellationToken;
 
 use super::front::{Front, authenticate};
+use super::other_sites::PlainAddress;
 use super::probes::log_aside;
 use super::sockets::listen_tcp;
 use super::tls_faults::{refuse_tls, report_handshake, report_plain_client};
@@ -247,12 +250,13 @@ async fn handle(
     }
     let Some(tls) = tls else {
         if let Some(stream) = refuse_tls(stream).await {
-            answer(gives_up(stream, unread), router, idle, stop).await;
+            let address = stream.local_addr().ok().map(PlainAddress);
+            answer(gives_up(stream, unread), address, router, idle, stop).await;
         }
         return;
     };
     if let Some(stream) = handshake(gives_up(stream, unread), tls).await {
-        answer(stream, router, idle, stop).await;
+        answer(stream, None, router, idle, stop).await;
     }
 }
 
@@ -277,6 +281,7 @@ pub fn gives_up(stream: TcpStream, unread: Duration) -> Pin<Box<TimeoutStream<Tc
 
 async fn answer(
     stream: impl AsyncRead + AsyncWrite + Unpin,
+    address: Option<PlainAddress>,
     router: Router,
     idle: Duration,
     stop: CancellationToken,
@@ -287,8 +292,14 @@ async fn answer(
         .header_read_timeout(idle)
         .max_buf_size(64 << 10)
         .max_headers(alloy_http::HEADERS_MAX);
-    let connection =
-        builder.serve_connection(TokioIo::new(stream), TowerToHyperService::new(router));
+    let routes = TowerToHyperService::new(router);
+    let service = service_fn(move |mut request: hyper::Request<Incoming>| {
+        if let Some(address) = address {
+            request.extensions_mut().insert(address);
+        }
+        routes.call(request)
+    });
+    let connection = builder.serve_connection(TokioIo::new(stream), service);
     let mut connection = std::pin::pin!(connection);
     // An error here is caused by the client: a broken connection, or a request that is not HTTP.
     tokio::select! {

@@ -25,6 +25,9 @@ use alloy_formats::telemetry::{Collect, Page};
 use alloy_http::{PageRequest, in_memory_maker};
 use alloy_ownership::Ownership;
 
+/// The only route that changes something after a `GET`.
+pub(super) const RELOAD: &str = "/-/reload";
+
 /// A function that creates a page in the text format 0.0.4.
 type PageSource = dyn Fn() -> String + Send + Sync;
 
@@ -101,7 +104,7 @@ pub fn router(state: Arc<State>) -> Router {
     let router = Router::new()
         .route(probes::READY, get(probes::ready))
         .route(probes::HEALTHY, get(probes::healthy))
-        .route("/-/reload", get(reload).post(reload))
+        .route(RELOAD, get(reload).post(reload))
         .route("/metrics", get(metrics))
         .route("/api/v0/component/{*path}", get(exported))
         .merge(cluster::routes())
