@@ -68,6 +68,7 @@ pub(super) struct Network {
     thread: OwnThread,
     cluster: Cluster,
     pub(super) keys: Keys,
+    listen: SocketAddr,
     last_view: Option<LastView>,
 }
 
@@ -162,6 +163,7 @@ pub async fn start(
         thread,
         cluster,
         keys,
+        listen,
         last_view,
     };
     let member = MemberTask {
@@ -213,6 +215,7 @@ impl MemberTask {
             thread,
             cluster,
             keys,
+            listen,
             last_view,
         }) = network
         else {
@@ -244,7 +247,7 @@ impl MemberTask {
             tokio::join!(
                 events,
                 last_view,
-                keys.follow(&cluster),
+                keys.follow(&cluster, listen),
                 ownership.admit(),
                 ownership.follow_founding(),
                 ownership.probe_storage()

@@ -12,6 +12,7 @@
 //! unencrypted messages: in the last line, they are accepted, too; in the first line, messages are
 //! still sent unencrypted.
 
+use std::net::SocketAddr;
 use std::num::NonZeroU8;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -28,10 +29,17 @@ const UNUSABLE: Fault = Fault::warning(
     "Correct the file of --cluster.keys-file. With this file, the agent would not start again.",
 );
 
+const OPEN_PORT: Fault = Fault::notice(
+    "Cluster open to strangers",
+    "everybody who reaches the port of the members can join, take targets and receive undelivered data",
+    "Add a key as the guide \"Encrypt the traffic of a cluster\" says, unless a firewall protects the port.",
+);
+
 /// The interval at which the file is checked for changes. The file is short, and a new key is not urgent.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 /// The environment variable that can contain the keys instead of a file.
 const VARIABLE: &str = "ALLOY_CLUSTER_KEYS";
+const PLAIN: &str = "plain";
 
 /// The source of the keys, and its text at the last check.
 pub(super) struct Keys {
@@ -63,8 +71,10 @@ impl Keys {
     }
 
     /// Passes new keys to the cluster whenever the file has changed. If the file is invalid, the
-    /// old keys remain in use.
-    pub(super) async fn follow(self, cluster: &Cluster) {
+    /// old keys remain in use. `listen` is the address of the members' port.
+    pub(super) async fn follow(self, cluster: &Cluster, listen: SocketAddr) {
+        let open_port = Condition::default();
+        open_port.set(&OPEN_PORT, opening(&self.text, listen));
         let Keys {
             path: Some(path),
             mut text,
@@ -92,6 +102,7 @@ impl Keys {
                 Ok((ring, now)) => {
                     cluster.set_keys(Some(ring)).await;
                     text = now;
+                    open_port.set(&OPEN_PORT, opening(&text, listen));
                     unusable.clear();
                     tracing::info!(file = %path.display(), "the cluster's keys have changed");
                 }
@@ -101,6 +112,19 @@ impl Keys {
             }
         }
     }
+}
+
+/// Returns the reason why another machine can join without a key, if it can.
+fn opening(text: &str, listen: SocketAddr) -> Option<String> {
+    let reason = if lines(text).next().is_none() {
+        "has no keys"
+    } else if lines(text).any(|(_, line)| line == PLAIN) {
+        "still takes unencrypted messages"
+    } else {
+        return None;
+    };
+    let is_local = listen.ip().to_canonical().is_loopback();
+    (!is_local).then(|| format!("port {} {reason}", listen.port()))
 }
 
 fn read(path: &Path) -> anyhow::Result<String> {
@@ -117,12 +141,8 @@ fn parse(text: &str) -> anyhow::Result<Option<KeyRing>> {
     let mut ring: Option<KeyRing> = None;
     let mut plain_first = false;
     let mut plain_last = false;
-    let lines = text
-        .lines()
-        .enumerate()
-        .map(|(at, line)| (at + 1, line.split('#').next().unwrap_or("").trim()));
-    for (at, line) in lines.filter(|(_, line)| !line.is_empty()) {
-        if line == "plain" {
+    for (at, line) in lines(text) {
+        if line == PLAIN {
             plain_first |= ring.is_none();
             plain_last |= ring.is_some();
             continue;
@@ -144,6 +164,14 @@ fn parse(text: &str) -> anyhow::Result<Option<KeyRing>> {
         (false, true) => ring.opens_plain(),
         (false, false) => ring,
     }))
+}
+
+/// Returns the lines that are not empty, with their numbers and without comments.
+fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    text.lines()
+        .enumerate()
+        .map(|(at, line)| (at + 1, line.split('#').next().unwrap_or("").trim()))
+        .filter(|(_, line)| !line.is_empty())
 }
 
 #[cfg(feature = "encryption")]
@@ -179,6 +207,15 @@ mod tests {
         let path = folder.path().join("keys");
         std::fs::write(&path, format!("\u{feff}1 {KEY}\r\nplain\r\n")).unwrap();
         assert!(Keys::read(Some(&path)).unwrap().1.is_some());
+    }
+
+    #[test]
+    fn a_port_is_open_beyond_loopback_until_all_messages_need_a_key() {
+        let is_open = |text: &str, listen: &str| opening(text, listen.parse().unwrap()).is_some();
+        assert!(is_open("", "0.0.0.0:1") && is_open("# none\n", "[::]:1"));
+        assert!(is_open(&format!("1 {KEY}\nplain # for now"), "10.0.0.1:1"));
+        assert!(!is_open(&format!("1 {KEY} # plain"), "0.0.0.0:1"));
+        assert!(!is_open("", "127.0.0.1:1") && !is_open("", "[::1]:1"));
     }
 
     #[test]
