@@ -222,15 +222,16 @@ fn take_standing(bytes: &mut &[u8], now: Instant) -> Result<Standing, CodecError
 mod tests {
     use super::*;
     use crate::backlogs::wire::Message;
-    use crate::wire::recorded::{SESSION_0_3_0, session};
+    use crate::wire::recorded::{SESSION_0_3_0, SESSION_0_4_0, session};
 
     #[test]
-    fn reports_of_0_3_0_are_read_and_written() {
+    fn reports_of_releases_are_read_and_written() {
         let now = Instant::now();
         let mut messages = session(SESSION_0_3_0);
+        messages.extend(session(SESSION_0_4_0));
         // The kinds from 16 on are about copies.
         messages.retain(|received| received.kind.ends_with("#backlogs") && received.bytes[1] < 16);
-        assert_eq!(messages.len(), 59);
+        assert_eq!(messages.len(), 59 + 64);
         for received in messages {
             let (report, supplement) = Supplement::split(now, &received.bytes).expect("readable");
             let message = Message::decode(report).expect("readable");

@@ -194,14 +194,15 @@ fn take(bytes: &mut Bytes) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::recorded::{SESSION_0_3_0, session};
+    use crate::wire::recorded::{SESSION_0_3_0, SESSION_0_4_0, session};
 
     #[test]
-    fn messages_of_0_3_0_are_read_and_written() {
+    fn messages_of_releases_are_read_and_written() {
         let mut messages = session(SESSION_0_3_0);
+        messages.extend(session(SESSION_0_4_0));
         messages.retain(|received| received.kind.ends_with("#backlogs"));
         messages.retain(|received| Message::is_in(&received.bytes));
-        assert_eq!(messages.len(), 61);
+        assert_eq!(messages.len(), 61 + 44);
         for received in messages {
             let message = Message::decode(received.bytes.clone().into()).expect("readable");
             assert_eq!(message.encode(), received.bytes, "{message:?}");

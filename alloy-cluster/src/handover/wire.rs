@@ -400,7 +400,9 @@ fn take_flag(bytes: &mut &[u8]) -> Result<bool, CodecError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::recorded::{SESSION_0_2_0, SESSION_0_3_0, SESSION_20F842F, recorded, session};
+    use crate::wire::recorded::{
+        SESSION_0_2_0, SESSION_0_3_0, SESSION_0_4_0, SESSION_20F842F, recorded, session,
+    };
 
     #[test]
     fn messages_of_0_1_0_are_read_and_written() {
@@ -449,10 +451,11 @@ mod tests {
         let mut messages = session(SESSION_20F842F);
         messages.extend(session(SESSION_0_2_0));
         messages.extend(session(SESSION_0_3_0));
+        messages.extend(session(SESSION_0_4_0));
         messages.retain(|received| received.kind.ends_with(".all"));
         // The balancer shares these channels.
         messages.retain(|received| received.bytes[0] == VERSION);
-        assert_eq!(messages.len(), 77 + 186 + 195);
+        assert_eq!(messages.len(), 77 + 186 + 195 + 230);
         for received in messages {
             let message = Message::decode(&received.bytes).expect("readable");
             assert_eq!(message.encode(), received.bytes, "{message:?}");

@@ -13,7 +13,7 @@ use crate::members::node::{Identity, Life};
 use crate::wire::codec::{self, Attributes};
 use crate::wire::packet::{self, Head, PacketKind, cluster_hash};
 use crate::wire::recorded::{
-    Received, SESSION_0_2_0, SESSION_0_3_0, SESSION_20F842F, recorded, session,
+    Received, SESSION_0_2_0, SESSION_0_3_0, SESSION_0_4_0, SESSION_20F842F, recorded, session,
 };
 use crate::wire::seal::{KeyRing, Sealer};
 use crate::wire::versions::Versions;
@@ -253,6 +253,11 @@ fn a_session_of_0_2_0() {
 #[test]
 fn a_session_of_0_3_0() {
     check_session(SESSION_0_3_0, 1_798_625_824_171, "0.3.0");
+}
+
+#[test]
+fn a_session_of_0_4_0() {
+    check_session(SESSION_0_4_0, 1_798_740_487_577, "0.4.0");
 }
 
 /// Two agents joined, and `c` left. No timer runs, because nobody would answer this node's probes.
