@@ -64,6 +64,34 @@ async fn what_0_3_0_has_stored_is_delivered_and_continued() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn what_0_4_0_has_stored_is_delivered_and_continued() {
+    check_release("0.4.0", 8).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn data_that_0_4_0_has_set_aside_arrives_in_order_before_newer_data() {
+    const SAMPLES: usize = 15;
+    let mut stored = Stored::unpack("0.4.0-set-aside").await;
+    stored.append("poison.log", "a new line");
+    stored.start(&[]);
+    stored.wait_for(|counts| counts.lines >= 14).await;
+    assert_eq!(
+        stored.lines(),
+        Vec::from_iter(stored.read("poison.log").lines())
+    );
+    let times = || -> Vec<i64> {
+        stored.receiver.inspect(|recorded| {
+            let series = recorded.series_with(&[("instance", "poison")]);
+            let samples = series.flat_map(|(_, series)| &series.arrivals);
+            samples.map(|sample| sample.timestamp_ms).collect()
+        })
+    };
+    until_async("a new sample arrives", [], || times().len() > SAMPLES).await;
+    assert!(times().is_sorted(), "{:?}", times());
+    assert_eq!(stored.old_samples(), SAMPLES);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn differences_that_0_2_0_has_stored_arrive_with_their_values() {
     const SAMPLES: u64 = 42 * 65;
     let mut stored = Stored::unpack("0.2.0-differences").await;
@@ -122,7 +150,7 @@ async fn a_member_of_0_2_0_delivers_its_own_and_its_adopted_wal_and_continues_sh
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_component_with_a_new_name_continues_at_the_positions_of_each_release() {
-    for release in ["0.1.0", "20f842f", "0.2.0", "0.3.0"] {
+    for release in ["0.1.0", "20f842f", "0.2.0", "0.3.0", "0.4.0"] {
         let mut stored = Stored::unpack(release).await;
         let old = stored.read("app.log");
         stored.append("app.log", "line 61 is new");
@@ -164,9 +192,17 @@ async fn files_continue_at_the_changed_bookmarks_of_0_3_0() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_that_a_member_of_0_3_0_holds_is_adopted_and_delivered() {
-    const OWN_SAMPLES: usize = 27 * 6;
-    const COPIED_SAMPLES: usize = 21 * 6;
-    let mut stored = Stored::unpack("0.3.0-copies").await;
+    check_copy("0.3.0-copies", (27 + 21) * 6).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_that_a_member_of_0_4_0_holds_is_adopted_and_delivered() {
+    check_copy("0.4.0-copies", (35 + 29) * 6).await;
+}
+
+/// `samples` is the sum of the member's own WAL and of the copy.
+async fn check_copy(fixture: &str, samples: usize) {
+    let mut stored = Stored::unpack(fixture).await;
     stored.start(&[
         "--cluster.enabled",
         "--cluster.name=recorded",
@@ -174,10 +210,10 @@ async fn a_copy_that_a_member_of_0_3_0_holds_is_adopted_and_delivered() {
         "--cluster.backlog-wait=1s",
     ]);
     until_async("the samples of the WAL and of the copy arrive", [], || {
-        stored.old_samples() >= OWN_SAMPLES + COPIED_SAMPLES
+        stored.old_samples() >= samples
     })
     .await;
-    assert_eq!(stored.old_samples(), OWN_SAMPLES + COPIED_SAMPLES);
+    assert_eq!(stored.old_samples(), samples);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -205,11 +241,21 @@ async fn the_last_good_configuration_of_0_3_0_runs_instead_of_the_refused_one() 
     // Only the last good configuration sends lines.
     stored.wait_for(|counts| counts.lines >= 1).await;
     assert_eq!(stored.lines(), ["a new line"]);
-    until_async("the refusal is known without a new trial", [], || {
+    until_async("the reason of the refusal is known", [], || {
         let problems = get(stored.address, "/api/v0/problems");
         problems.is_ok_and(|problems| problems.contains("had 38 items"))
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_configuration_that_0_4_0_has_got_from_another_member_does_not_run() {
+    let mut stored = Stored::unpack("0.4.0-fetched").await;
+    stored.start(&["--config.staged-rollout"]);
+    // Only the member's own file sends lines.
+    stored.wait_for(|counts| counts.lines >= 1).await;
+    let said = stored.read("stderr");
+    assert!(!said.contains("is tried here"), "{said}");
 }
 
 /// Each sink, with `WAL` in the place of its block `wal`, and `;` for a new line.
