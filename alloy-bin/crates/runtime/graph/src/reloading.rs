@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use alloy_formats::telemetry::Work;
-use alloy_ownership::internal::Stage;
+use alloy_ownership::internal::{Stage, Status};
 
 use super::check::{Original, Parsed, Settings};
 use super::imports::Contents;
@@ -82,16 +82,13 @@ impl Inner {
                 staging.force(&version);
             }
             staging.step(self).await?;
-            if let Some(status) = staging.pending() {
-                return match status.stage {
-                    Stage::Refused => Err(format!(
-                        "version {version} was refused on {}",
-                        status.reason
-                    )),
-                    _ => Ok(format!(
-                        "version {version} is valid, and is rolled out in stages"
-                    )),
-                };
+            let Status { stage, reason, .. } = staging.status();
+            if *stage == Stage::Refused {
+                return Err(format!("version {version} was refused on {reason}"));
+            } else if stage.is_open() {
+                return Ok(format!(
+                    "version {version} is valid, and is rolled out in stages"
+                ));
             }
         }
         self.load(Ok(valid), purpose).await?;

@@ -103,7 +103,7 @@ impl Checked {
         let version =
             files.map(|files| Snapshot::of(&files.parsed.original, &files.contents).version());
         let refused = self.notes.refusal.as_ref().map(|(version, _)| version);
-        if self.notes.may_be_foreign && files.is_some() {
+        if !self.notes.is_own && files.is_some() {
             return false;
         }
         self.notes.are_files_unchanged() || refused.is_some() && refused == version.as_ref()

@@ -1,12 +1,12 @@
 //! The files of a configuration at one time, and the file in which the last good ones are saved.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Context;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 
 use alloy_system::storage;
 
@@ -25,23 +25,34 @@ pub(super) struct Snapshot {
     pub(super) imported: Arc<Files>,
 }
 
-/// The state of rollouts that is saved with the last good snapshot.
-#[derive(Clone, Default, PartialEq)]
+/// The state of rollouts that is saved with the last good snapshot. Version 0.3.0 has saved only the refusal.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub(super) struct Notes {
     /// The version in the files and the reason, if it has failed its trial.
     pub(super) refusal: Option<(String, String)>,
     /// The versions that were accepted before.
     pub(super) earlier: Vec<String>,
     /// The files and folders that were read last, with the hashes of their contents.
-    pub(super) files: BTreeMap<PathBuf, String>,
-    /// True if version 0.4.0 may have got the texts from another member.
-    pub(super) may_be_foreign: bool,
+    pub(super) files: Vec<(PathBuf, String)>,
+    /// False if version 0.4.0 may have got the texts from another member.
+    pub(super) is_own: bool,
+}
+
+/// The content of the saved file.
+#[derive(Serialize, Deserialize)]
+struct Saved {
+    path: PathBuf,
+    texts: Texts,
+    imported: Arc<Files>,
+    #[serde(flatten)]
+    notes: Notes,
 }
 
 impl Notes {
     /// True if the files on the disk are still those that were read last. Blocks.
     pub(super) fn are_files_unchanged(&self) -> bool {
-        let is_unchanged = |(path, hash): (&PathBuf, &String)| {
+        let is_unchanged = |(path, hash): &(PathBuf, String)| {
             load::read(path).is_ok_and(|texts| load::hash(&texts) == *hash)
         };
         !self.files.is_empty() && self.files.iter().all(is_unchanged)
@@ -103,40 +114,15 @@ impl Snapshot {
             .map(|(name, _)| name.as_str())
     }
 
-    /// Decodes texts that stand for the configuration at `path`.
-    fn decode(encoded: &Value, path: &Path) -> Option<Snapshot> {
-        let mut imported = Files::new();
-        for (path, texts) in encoded["imported"].as_object()? {
-            imported.insert(PathBuf::from(path), Arc::new(decode(texts)?));
-        }
-        let original = Original {
-            path: path.to_owned(),
-            texts: decode(&encoded["texts"])?,
-        };
-        Some(Snapshot {
-            original: Arc::new(original),
-            imported: Arc::new(imported),
-        })
-    }
-
     /// Saves the snapshot as the last good one. Blocks.
-    pub(super) fn save(&self, storage: &Path, notes: &Notes) -> io::Result<()> {
-        let files = notes.files.iter();
-        let files = files.map(|(path, hash)| json!([path.to_string_lossy(), hash]));
-        let imported = self.imported.iter();
-        let imported = imported.map(|(path, texts)| (path.to_string_lossy(), encode(texts)));
-        let saved = json!({
-            "path": self.original.path.to_string_lossy(),
-            "texts": encode(&self.original.texts),
-            "imported": imported.collect::<BTreeMap<_, _>>(),
-            "refusal": notes.refusal,
-            "earlier": notes.earlier,
-            "files": files.collect::<Value>(),
-            "own": true,
-        });
-        storage::replace(&storage.join(FILE), |file| {
-            file.write_all(saved.to_string().as_bytes())
-        })
+    pub(super) fn save(&self, storage: &Path, notes: Notes) -> io::Result<()> {
+        let bytes = serde_json::to_vec(&Saved {
+            path: self.original.path.clone(),
+            texts: self.original.texts.clone(),
+            imported: self.imported.clone(),
+            notes,
+        })?;
+        storage::replace(&storage.join(FILE), |file| file.write_all(&bytes))
     }
 
     /// Reads the last good snapshot of the configuration at `path`, if there is one. Blocks.
@@ -150,37 +136,25 @@ impl Snapshot {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             read => read.with_context(of)?,
         };
-        let saved: Value = serde_json::from_slice(&bytes).with_context(of)?;
-        if saved["path"] != *path.to_string_lossy() {
+        let mut saved: Saved = serde_json::from_slice(&bytes).with_context(of)?;
+        if saved.path != path {
             return Ok(None);
         }
-        let snapshot = Snapshot::decode(&saved, path).with_context(of)?;
-        // The file of an older version has only the refusal.
-        let list = |name: &str| saved[name].as_array().into_iter().flatten();
-        let refusal = pair(&saved["refusal"]);
-        let files = list("files").filter_map(pair);
-        let mut notes = Notes {
-            refusal: refusal.map(|(version, reason)| (version.to_owned(), reason.to_owned())),
-            earlier: list("earlier")
-                .filter_map(Value::as_str)
-                .map(str::to_owned)
-                .collect(),
-            files: files
-                .map(|(path, hash)| (path.into(), hash.to_owned()))
-                .collect(),
-            may_be_foreign: false,
-        };
+        let notes = &mut saved.notes;
+        let was_read = |path: &Path, texts| notes.files.contains(&(path.into(), load::hash(texts)));
+        let mut imported = saved.imported.iter();
+        let are_read =
+            was_read(path, &saved.texts) && imported.all(|(path, texts)| was_read(path, texts));
         // After a refusal, the texts are the only ones that work.
-        let is_own = saved["own"] == true || notes.files.is_empty() || refusal.is_some();
-        notes.may_be_foreign = !is_own && !snapshot.is_read_from(&notes.files);
-        Ok(Some((snapshot, notes)))
-    }
-
-    /// True if the files with these hashes have the texts.
-    fn is_read_from(&self, files: &BTreeMap<PathBuf, String>) -> bool {
-        let has = |path: &PathBuf, texts: &Texts| files.get(path) == Some(&load::hash(texts));
-        has(&self.original.path, &self.original.texts)
-            && self.imported.iter().all(|(path, texts)| has(path, texts))
+        notes.is_own |= are_read || notes.files.is_empty() || notes.refusal.is_some();
+        let snapshot = Snapshot {
+            original: Arc::new(Original {
+                path: saved.path,
+                texts: saved.texts,
+            }),
+            imported: saved.imported,
+        };
+        Ok(Some((snapshot, saved.notes)))
     }
 
     /// Removes the saved snapshot, so that a later start with staged rollouts does not return to an old one. Blocks.
@@ -192,20 +166,4 @@ impl Snapshot {
 
 fn is_blank(text: &str) -> bool {
     text.trim_start_matches('\u{feff}').trim().is_empty()
-}
-
-fn encode(texts: &Texts) -> Value {
-    texts
-        .iter()
-        .map(|(name, text)| json!([name, &**text]))
-        .collect()
-}
-
-fn decode(texts: &Value) -> Option<Texts> {
-    let decode_one = |one| pair(one).map(|(name, text)| (name.to_owned(), text.into()));
-    texts.as_array()?.iter().map(decode_one).collect()
-}
-
-fn pair(value: &Value) -> Option<(&str, &str)> {
-    value[0].as_str().zip(value[1].as_str())
 }

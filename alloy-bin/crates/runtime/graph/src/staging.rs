@@ -75,8 +75,7 @@ impl Staging {
         let (storage, path) = (graph.storage().to_owned(), graph.path().to_owned());
         // A damaged file has been reported at the start.
         let saved = blocking(move || Snapshot::read_saved(&storage, &path).ok()?).await;
-        let saved =
-            saved.filter(|(saved, notes)| !notes.may_be_foreign || saved.version() == first);
+        let saved = saved.filter(|(saved, notes)| notes.is_own || saved.version() == first);
         let (saved, notes) = saved.unzip();
         let saved_name = saved.as_ref().map(Snapshot::version);
         let mut staging = Staging {
@@ -111,7 +110,7 @@ impl Staging {
 
     /// Returns the time until the next call of [`Staging::step`].
     pub(super) fn pause(&self) -> Duration {
-        match self.rollout.status().stage.is_open() {
+        match self.status().stage.is_open() {
             true => POLL_BUSY,
             false => POLL_IDLE,
         }
@@ -129,7 +128,6 @@ impl Staging {
     /// Handles an operator's order to run the version that was just read.
     pub(super) fn force(&mut self, version: &str) {
         self.rollout.handle_force(version);
-        self.follow_files();
     }
 
     /// Handles an operator's request to load the version that was just read, which may be refused.
@@ -137,10 +135,9 @@ impl Staging {
         self.rollout.handle_retry();
     }
 
-    /// Returns the status of the version in the files, unless it is accepted.
-    pub(super) fn pending(&self) -> Option<Status> {
-        let status = self.rollout.status();
-        status.is_pending().then(|| status.clone())
+    /// Returns the status of the version in the files.
+    pub(super) fn status(&self) -> &Status {
+        self.rollout.status()
     }
 
     /// Takes the steps that are due. The error is that of a version that cannot be loaded.
@@ -197,7 +194,7 @@ impl Staging {
     }
 
     fn beginning(&self) -> Beginning {
-        let status = self.rollout.status();
+        let status = self.status();
         let shared_work = |name: &String| self.versions[name].shared_work;
         match status.accepted.as_ref().map(shared_work) == Some(shared_work(&status.version)) {
             true => Beginning::One,
@@ -207,9 +204,7 @@ impl Staging {
 
     /// Tells the protocol what the components have done since the last load.
     fn judge(&mut self, graph: &Inner, members: &[(String, Status)]) {
-        let Some(Status { stage, reason, .. }) = self.pending() else {
-            return;
-        };
+        let Status { stage, reason, .. } = self.status().clone();
         let monitor = graph.monitor();
         let normal = monitor.normal();
         let runs_wanted = self.running.as_deref() == self.rollout.wanted();
@@ -254,7 +249,7 @@ impl Staging {
         if self.running.as_ref() != Some(&wanted) {
             let earlier = self.rollout.earlier();
             let is_replaced = self.running.as_ref().is_some_and(|it| earlier.contains(it));
-            let purpose = match self.rollout.status().stage {
+            let purpose = match self.status().stage {
                 Stage::Trying | Stage::Passed => Purpose::Change,
                 Stage::Forced if is_replaced => Purpose::Intended,
                 _ => Purpose::Return,
@@ -272,7 +267,7 @@ impl Staging {
 
     /// Shows the status to the other members, and in the events, the metrics and the list of problems.
     async fn show(&mut self, graph: &Inner, members: &[(String, Status)]) {
-        let status = self.rollout.status().clone();
+        let status = self.status().clone();
         let detail = self.list(&status, members);
         let before = self.shown.replace(status.clone());
         if before.as_ref() == Some(&status) {
@@ -332,28 +327,30 @@ impl Staging {
 
     /// Saves the accepted version, unless the file has it. Without one, it removes the file.
     async fn save(&mut self, graph: &Inner) {
-        let refused = self.pending().filter(|it| it.stage == Stage::Refused);
+        let Status {
+            stage,
+            version,
+            reason,
+            accepted,
+            ..
+        } = self.status().clone();
         let notes = Notes {
-            refusal: refused.map(|status| (status.version, status.reason)),
+            refusal: (stage == Stage::Refused).then_some((version, reason)),
             earlier: self.rollout.earlier().to_vec(),
-            files: graph.status().files(),
-            may_be_foreign: false,
+            files: Vec::from_iter(graph.status().files()),
+            is_own: true,
         };
-        let accepted = &self.rollout.status().accepted;
         let wanted = Some((accepted.clone(), notes.clone()));
         // A version that does not load is not a good one.
         if self.saved == wanted || self.failed.is_some() {
             return;
         }
-        let snapshot = accepted
-            .as_ref()
-            .map(|name| self.versions[name].snapshot.clone());
         let storage = graph.storage().to_owned();
-        let Some(snapshot) = snapshot else {
+        let Some(snapshot) = accepted.map(|name| self.versions[&name].snapshot.clone()) else {
             self.saved = wanted;
             return blocking(move || Snapshot::remove_saved(&storage)).await;
         };
-        let result = blocking(move || snapshot.save(&storage, &notes)).await;
+        let result = blocking(move || snapshot.save(&storage, notes)).await;
         if result.is_ok() {
             self.saved = wanted;
         }

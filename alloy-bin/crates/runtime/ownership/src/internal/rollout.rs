@@ -26,6 +26,9 @@ const FILES_PATIENCE: Duration = Duration::from_secs(300);
 /// the trials of the others. Later, one outdated member must not be able to stop a whole cluster.
 const PROVISIONAL_TIME: Duration = Duration::from_secs(900);
 
+/// The name and the status of a member.
+type Member = (String, Status);
+
 /// The result of a trial on one member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
@@ -115,7 +118,7 @@ impl Rollout {
     }
 
     /// Returns the members that have the same accepted version as this one, and other files.
-    pub fn awaited<'a>(&self, members: &'a [(String, Status)]) -> Vec<&'a str> {
+    pub fn awaited<'a>(&self, members: &'a [Member]) -> Vec<&'a str> {
         let mut names = Vec::new();
         for (name, status) in self.others(members) {
             let is_alike = !status.is_older && status.accepted == self.own.accepted;
@@ -127,14 +130,10 @@ impl Rollout {
     }
 
     /// Returns the work of the other members on which the new version runs.
-    pub fn work_of_others(&self, members: &[(String, Status)]) -> u64 {
-        let mut work = 0;
-        for (_, status) in self.peers(members) {
-            if status.stage.is_on_trial() {
-                work |= status.work;
-            }
-        }
-        work
+    pub fn work_of_others(&self, members: &[Member]) -> u64 {
+        let peers = self.peers(members).into_iter();
+        let trying = peers.filter(|(_, status)| status.stage.is_on_trial());
+        trying.fold(0, |work, (_, status)| work | status.work)
     }
 
     /// Handles what the member has saved before its start: the earlier versions, and a refused version with the reason. One
@@ -217,12 +216,7 @@ impl Rollout {
     }
 
     /// Decides from the statuses of the members. Call it whenever they or this member's status may have changed.
-    pub fn handle_members(
-        &mut self,
-        now: Instant,
-        members: &[(String, Status)],
-        beginning: Beginning,
-    ) {
+    pub fn handle_members(&mut self, now: Instant, members: &[Member], beginning: Beginning) {
         let peers = self.peers(members);
         let refusal = self.refusal(&peers);
         self.provisional.take_if(|it| now >= it.until);
@@ -254,7 +248,7 @@ impl Rollout {
     }
 
     /// Returns the reason of a member that has found a fault in the newest round.
-    fn refusal<'a>(&self, peers: &[&'a (String, Status)]) -> Option<&'a str> {
+    fn refusal<'a>(&self, peers: &[&'a Member]) -> Option<&'a str> {
         let rounds = peers.iter().map(|(_, status)| status.round);
         let newest = rounds.fold(self.own.round, u64::max);
         let finder = peers.iter().find(|(name, status)| {
@@ -264,7 +258,7 @@ impl Rollout {
     }
 
     /// Joins the newest round, and learns why it has begun.
-    fn follow_rounds(&mut self, peers: &[&(String, Status)]) {
+    fn follow_rounds(&mut self, peers: &[&Member]) {
         for (_, status) in peers.iter().filter(|(_, status)| !status.is_older) {
             if status.round > self.own.round {
                 self.begin_round(status.round, &status.reason);
@@ -275,11 +269,7 @@ impl Rollout {
     }
 
     /// True if a member that runs nothing yet has no trial to wait for.
-    fn may_start_with_files(
-        &self,
-        members: &[(String, Status)],
-        peers: &[&(String, Status)],
-    ) -> bool {
+    fn may_start_with_files(&self, members: &[Member], peers: &[&Member]) -> bool {
         let is_disputed = peers
             .iter()
             .any(|(_, status)| status.is_pending() && status.accepted.is_some());
@@ -293,7 +283,7 @@ impl Rollout {
             || !self.runs_another_version(members)
     }
 
-    fn start_with_files(&mut self, now: Instant, members: &[(String, Status)]) {
+    fn start_with_files(&mut self, now: Instant, members: &[Member]) {
         let saved = self.own.accepted.clone();
         self.accept(Stage::Accepted);
         self.own.work = 0;
@@ -303,7 +293,7 @@ impl Rollout {
     }
 
     /// Takes the next step of a trial.
-    fn advance(&mut self, now: Instant, members: &[(String, Status)], beginning: Beginning) {
+    fn advance(&mut self, now: Instant, members: &[Member], beginning: Beginning) {
         if self.awaited(members).is_empty() {
             self.awaiting_since = None;
         } else if now < *self.awaiting_since.get_or_insert(now) + FILES_PATIENCE {
@@ -372,14 +362,14 @@ impl Rollout {
     }
 
     /// True if another member has accepted another version than that in this member's files.
-    fn runs_another_version(&self, members: &[(String, Status)]) -> bool {
+    fn runs_another_version(&self, members: &[Member]) -> bool {
         self.others(members)
             .any(|(_, it)| it.accepted.is_some() && !it.has_accepted(&self.own.version))
     }
 
     /// Returns the other members with the same files. A member that would stop for a refusal leaves out those that lack one
     /// of its variables. Otherwise they would refuse a good version, and their replacements would never get ready.
-    fn peers<'a>(&self, members: &'a [(String, Status)]) -> Vec<&'a (String, Status)> {
+    fn peers<'a>(&self, members: &'a [Member]) -> Vec<&'a Member> {
         let would_stop = self.own.accepted.is_none() || self.provisional.is_some();
         let is_peer = |status: &Status| {
             let lacks_variable = status.unset_variables & !self.own.unset_variables != 0;
@@ -388,12 +378,8 @@ impl Rollout {
         self.others(members).filter(|(_, it)| is_peer(it)).collect()
     }
 
-    fn others<'a>(
-        &self,
-        members: &'a [(String, Status)],
-    ) -> impl Iterator<Item = &'a (String, Status)> + use<'a> {
-        let me = self.me.clone();
-        members.iter().filter(move |(name, _)| *name != me)
+    fn others<'a>(&self, members: &'a [Member]) -> impl Iterator<Item = &'a Member> {
+        members.iter().filter(|(name, _)| *name != self.me)
     }
 }
 
