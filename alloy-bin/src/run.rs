@@ -109,6 +109,7 @@ async fn serve(mut flags: RunFlags, mut more: MoreFlags) -> anyhow::Result<ExitC
     let logs = Arc::new(Logs::start(&logging)?);
     report_panics();
     open_files::raise_limit();
+    let initial_size = more.initial_size()?;
     let (front, tail) = (
         Arc::new(server::Front::new(http)),
         Arc::new(server::Tail::new(live_debugging)),
@@ -147,7 +148,7 @@ async fn serve(mut flags: RunFlags, mut more: MoreFlags) -> anyhow::Result<ExitC
         member.set_installation(name);
     }
     if is_first_start {
-        ownership.set_initial_size(more.initial_size);
+        ownership.set_initial_size(initial_size);
     }
     ownership.set_backlog_wait(more.backlog_wait);
     if !more.backlog_copies {

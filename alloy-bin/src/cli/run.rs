@@ -1,8 +1,11 @@
 //! The flags of `alloy run`.
 
-use std::path::PathBuf;
+use std::fs::File;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use anyhow::Context as _;
 use clap::Args;
 
 use crate::config::{ByteSize, parse_duration};
@@ -14,6 +17,9 @@ use alloy_server::PathPrefix;
 
 use super::convert::FormatFlags;
 use super::left_out::LeftOut;
+
+/// The limit of a file with one number, which has at most 20 digits.
+const NUMBER_BYTES_MAX: usize = 64;
 
 pub(super) const AFTER_HELP: &str = "\
 Examples:
@@ -122,13 +128,13 @@ pub(crate) struct MoreFlags {
     #[arg(long = "cluster.handover-address", value_name = "HOST:PORT")]
     pub(crate) handover: Option<HandoverAddress>,
     /// The members of a new cluster take no targets until so many are ready, or no further one has come for
-    /// --cluster.wait-timeout. A member does not wait if it has seen an active one, or if its storage was used before.
-    #[arg(
-        long = "cluster.initial-size",
-        value_name = "MEMBERS",
-        default_value_t = 1
-    )]
-    pub(crate) initial_size: usize,
+    /// --cluster.wait-timeout. A member does not wait if it has seen an active one, or if its storage was used before
+    /// [default: 1].
+    #[arg(long = "cluster.initial-size", value_name = "MEMBERS")]
+    initial_size: Option<usize>,
+    /// A file with that number, which is read at the start. A missing file counts as 1. --cluster.initial-size has priority.
+    #[arg(long = "cluster.initial-size-file", value_name = "FILE")]
+    initial_size_file: Option<PathBuf>,
     /// The network interfaces whose address other members use, separated by commas, or `all`. --cluster.advertise-address
     /// has priority.
     #[arg(
@@ -180,7 +186,8 @@ impl Default for MoreFlags {
             is_storage_ephemeral: false,
             installation: None,
             handover: None,
-            initial_size: 1,
+            initial_size: None,
+            initial_size_file: None,
             advertise_interfaces: Vec::new(),
             balance: true,
             zone_labels: Vec::new(),
@@ -191,6 +198,42 @@ impl Default for MoreFlags {
             memory_budget: None,
         }
     }
+}
+
+impl MoreFlags {
+    /// Returns the number of members with which a new cluster begins.
+    pub(crate) fn initial_size(&self) -> anyhow::Result<usize> {
+        match (self.initial_size, &self.initial_size_file) {
+            (Some(size), _) => Ok(size),
+            // The wait only eases the first start, so its absence must not keep an agent down.
+            (None, Some(path)) if matches!(path.try_exists(), Ok(false)) => {
+                tracing::warn!(
+                    file = %path.display(),
+                    "--cluster.initial-size-file does not exist, so this member waits for no others"
+                );
+                Ok(1)
+            }
+            (None, Some(path)) => read_number(path).with_context(|| {
+                format!(
+                    "cannot read {} (--cluster.initial-size-file)",
+                    path.display()
+                )
+            }),
+            (None, None) => Ok(1),
+        }
+    }
+}
+
+fn read_number(path: &Path) -> anyhow::Result<usize> {
+    let mut text = String::new();
+    let mut file = File::open(path)?.take(NUMBER_BYTES_MAX as u64 + 1);
+    file.read_to_string(&mut text)?;
+    let number = text.trim().parse().ok();
+    number
+        .filter(|_| text.len() <= NUMBER_BYTES_MAX)
+        .with_context(|| {
+            format!("expected a number such as 3, in at most {NUMBER_BYTES_MAX} bytes")
+        })
 }
 
 pub(super) fn duration(text: &str) -> Result<Duration, &'static str> {
@@ -225,5 +268,35 @@ impl RunFlags {
         self.max_size.map_or(Ok(()), |size| {
             limit_logs_on_volume(size, &self.storage, volume_bytes)
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_initial_size_comes_from_its_flag_or_else_from_its_file() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let path = folder.path().join("members");
+        let size = |flag| {
+            let flags = MoreFlags {
+                initial_size: flag,
+                initial_size_file: Some(path.clone()),
+                ..MoreFlags::default()
+            };
+            flags.initial_size().map_err(|error| format!("{error:#}"))
+        };
+        assert_eq!((size(None), size(Some(2))), (Ok(1), Ok(2)));
+        for text in ["3", " 3\r\n"] {
+            std::fs::write(&path, text).expect("writable");
+            assert_eq!((size(None), size(Some(1))), (Ok(3), Ok(1)));
+        }
+        for text in ["", "three", "-3", "3 4", &format!("3{:64}4", "")] {
+            std::fs::write(&path, text).expect("writable");
+            let error = size(None).expect_err(text);
+            assert!(error.contains("members (--cluster.initial-size-file)"));
+            assert!(error.ends_with("expected a number such as 3, in at most 64 bytes"));
+        }
     }
 }
