@@ -106,9 +106,9 @@ alloy:
   uiPathPrefix: /
   # -- No effect: the agent sends no usage reports.
   enableReporting: true
-  # -- More environment variables.
+  # -- More environment variables. With one from a ConfigMap or Secret, a crashed container cannot restart while the API server is away.
   extraEnv: []
-  # -- Environment variables from ConfigMaps and Secrets. They do not change while the pod runs.
+  # -- Environment variables from ConfigMaps and Secrets. They do not change while the container runs, and its start needs the API server.
   envFrom: []
   # -- The container's command.
   command: []

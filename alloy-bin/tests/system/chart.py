@@ -220,7 +220,7 @@ def test() -> None:
                 output = done.stdout + done.stderr
                 expect(f"{helm_name} lint {path.name}", done.returncode == 0, output)
     for name, release in releases.items():
-        judge(name, release)
+        judge(name, release, yaml.safe_load(paths[name].read_text()) or {})
     compare_with_golden(releases)
     check_values()
     check_documentation()
@@ -228,6 +228,7 @@ def test() -> None:
         check_cases(name)
         check_empty_keys(name)
         check_package(name)
+    check_scaling()
     check_notes()
     check_apply()
     say(f"{sum(RESULTS)} passed, {RESULTS.count(False)} failed")
@@ -235,7 +236,7 @@ def test() -> None:
         fail("the chart has faults")
 
 
-def judge(name: str, text: str) -> None:
+def judge(name: str, text: str, values: Json) -> None:
     """Schemas, CRDs' schemas, and what neither sees."""
     objects = documents(text)
     wrong = [problem for thing in objects for problem in schema_problems(thing)]
@@ -245,6 +246,8 @@ def judge(name: str, text: str) -> None:
         not chart_rules.findings(objects),
         chart_rules.findings(objects),
     )
+    wrong = chart_rules.variables_from_the_api(chart_rules.Release(objects), values)
+    expect(f"{name}: no variable of the chart needs the API server", not wrong, wrong)
 
 
 def wrong_for_agent(text: str) -> str:
@@ -392,6 +395,20 @@ def check_empty_keys(name: str) -> None:
         for problem in schema_problems(thing)
     ]
     expect(f"{name}: keys may be empty", not wrong, wrong)
+
+
+def check_scaling() -> None:
+    """The number of replicas is not in the pod's template, so scaling replaces no pod."""
+    for kind in ("statefulset", "deployment"):
+        pods = []
+        for replicas in (0, 1, 3):
+            values = {
+                "alloy": {"clustering": {"enabled": True}},
+                "controller": {"type": kind, "replicas": replicas},
+            }
+            release = chart_rules.Release(documents(render(write_values(values))))
+            pods.append(release.spec["template"])
+        expect(f"scaling a {kind} keeps its pods", pods[0] == pods[1] == pods[2], pods)
 
 
 def check_notes() -> None:
@@ -547,7 +564,7 @@ def check_documentation() -> None:
                 chart.get("valuesObject", chart.get("values")) if isinstance(chart, dict) else None
             )
             if values is not None:
-                judge(f"values in {path.name}", render(write_values(values)))
+                judge(f"values in {path.name}", render(write_values(values)), values)
     expect(
         "GitOps examples of Argo CD and Flux",
         {"Application", "HelmRelease", "OCIRepository"} <= seen,

@@ -37,6 +37,10 @@ def faults(case: Json, objects: list[Json]) -> Iterator[str]:
         if seen[name] != wanted
     )
     yield from (f"{rule.__name__}: {thing}" for rule in RULES for thing in rule(release))
+    yield from (
+        f"{source} needs the API server"
+        for source in chart_rules.variables_from_the_api(release, case.get("values", {}))
+    )
     warnings = (
         release.workload["metadata"].get("annotations", {}).get("alloy/warnings", "").splitlines()
     )
@@ -89,7 +93,7 @@ def facts(release: Release) -> dict[str, Any]:
         "leaveTimeout": variables.get("ALLOY_CLUSTER_LEAVE_TIMEOUT"),
         "installation": variables.get("ALLOY_CLUSTER_INSTALLATION"),
         "handover": variables.get("ALLOY_CLUSTER_HANDOVER_ADDRESS"),
-        "initialSize": from_config_map(release, "ALLOY_CLUSTER_INITIAL_SIZE"),
+        "initialSize": mounted_text(release, variables.get("ALLOY_CLUSTER_INITIAL_SIZE_FILE")),
         "readiness": release.alloy.get("readinessProbe"),
         "startup": release.alloy.get("startupProbe"),
         "headlessPorts": [
@@ -122,14 +126,13 @@ def facts(release: Release) -> dict[str, Any]:
     }
 
 
-def from_config_map(release: Release, name: str) -> str | None:
-    """Returns the value that a variable gets from one of the release's ConfigMaps."""
+def mounted_text(release: Release, path: str | None) -> str | None:
+    """Returns the text of a file that the agent gets from one of the release's ConfigMaps."""
+    if not path:
+        return None
     maps = {thing["metadata"]["name"]: thing["data"] for thing in release.of_kind("ConfigMap")}
-    for variable in release.alloy["env"]:
-        if variable["name"] == name:
-            source = variable["valueFrom"]["configMapKeyRef"]
-            return maps.get(source["name"], {}).get(source["key"])
-    return None
+    mount, volume = release.mount_of(path)
+    return maps[volume["configMap"]["name"]][path.removeprefix(mount["mountPath"] + "/")]
 
 
 def place_of_data(release: Release) -> str:

@@ -386,6 +386,18 @@ def variables_are_defined_once(release: Release) -> Iterator[Any]:
         yield "variables that Kubernetes makes of Services named alloy would be taken for flags"
 
 
+def variables_from_the_api(release: Release, values: Json) -> list[Json]:
+    """Returns the chart's own variables without which the kubelet cannot restart a container while the API server is away."""
+    given = {**values.get("alloy", {}), **values.get("agent", {})}
+    users = [*(given.get("extraEnv") or []), *(given.get("envFrom") or [])]
+    sources = release.alloy.get("envFrom", []) + [
+        variable
+        for variable in release.alloy["env"]
+        if set(variable.get("valueFrom", {})) - {"fieldRef", "resourceFieldRef"}
+    ]
+    return [source for source in sources if source not in users]
+
+
 def pods_have_a_name_and_the_time_to_stop(release: Release) -> Iterator[Any]:
     if release.pod["terminationGracePeriodSeconds"] <= STOP_S:
         yield f"a pod may take {STOP_S} s to stop"

@@ -268,10 +268,10 @@
   is: { initialSize: "2" }
 - name: the replicas do not count under another autoscaler
   values: { alloy: *founded, controller: { type: deployment, replicas: 4, autoscaling: { horizontal: { externalHPA: true } } } }
-  is: { initialSize: null }
+  is: { initialSize: "1" }
 - name: a single pod waits for nobody
   values: { alloy: *founded, controller: { type: statefulset } }
-  is: { initialSize: null }
+  is: { initialSize: "1" }
 - name: a DaemonSet waits for nobody
   values: { alloy: *founded, controller: { replicas: 3 } }
   is: { initialSize: null }

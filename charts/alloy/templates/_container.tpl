@@ -61,6 +61,8 @@
 {{- concat $own $extra | toYaml -}}
 {{- end }}
 
+{{- /* IMPORTANT: none may come from a ConfigMap or a Secret. The kubelet asks the API server for these at each start of the container,
+       so a crashed agent would stay down while the API server is away. A mounted file stays on the node. */}}
 {{- define "alloy.ownEnv" -}}
 - name: K8S_NODE_NAME
   valueFrom:
@@ -111,13 +113,9 @@
 - name: ALLOY_CLUSTER_INSTALLATION
   value: {{ . }}
 {{- end }}
-{{- with include "alloy.initialSizeMap" . }}
-- name: ALLOY_CLUSTER_INITIAL_SIZE
-  valueFrom:
-    configMapKeyRef:
-      name: {{ . }}
-      key: members
-      optional: true
+{{- if include "alloy.initialSizeMap" . }}
+- name: ALLOY_CLUSTER_INITIAL_SIZE_FILE
+  value: /etc/alloy-initial-size/members
 {{- end }}
 {{- with (include "alloy.budget" . | fromYaml).volumeSize }}
 - name: ALLOY_STORAGE_VOLUME_SIZE

@@ -221,6 +221,11 @@
   mountPath: /etc/alloy-cluster
   readOnly: true
 {{- end }}
+{{- if include "alloy.initialSizeMap" . }}
+- name: {{ include "alloy.volumeName" (list . "initial-size") }}
+  mountPath: /etc/alloy-initial-size
+  readOnly: true
+{{- end }}
 {{- if .Values.alloy.mounts.varlog }}
 - name: varlog
   mountPath: /var/log
@@ -263,6 +268,11 @@
   secret:
     secretName: {{ . }}
     defaultMode: 0440
+{{- end }}
+{{- with include "alloy.initialSizeMap" . }}
+- name: {{ include "alloy.volumeName" (list $ "initial-size") }}
+  configMap:
+    name: {{ . }}
 {{- end }}
 {{- if .Values.alloy.mounts.varlog }}
 - name: varlog

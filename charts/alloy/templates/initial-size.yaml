@@ -4,10 +4,10 @@
 {{- if include "alloy.isScaled" . }}
   {{- $size = (include "alloy.autoscaling" . | fromYaml).minReplicas }}
 {{- end }}
-{{- if and (include "alloy.initialSizeMap" .) (gt (int $size) 1) }}
+{{- if include "alloy.initialSizeMap" . }}
 apiVersion: v1
 kind: ConfigMap
 {{ include "alloy.metadata" (list . (include "alloy.initialSizeMap" .) nil nil) }}
 data:
-  members: {{ int $size | quote }}
+  members: {{ max (int $size) 1 | quote }}
 {{- end }}

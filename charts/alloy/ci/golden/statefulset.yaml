@@ -220,7 +220,7 @@ data:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: r-alloy-validate-da1a02d0
+  name: r-alloy-validate-a7ff0a52
   namespace: monitoring
   labels:
     app.kubernetes.io/instance: r
@@ -267,12 +267,8 @@ spec:
               fieldPath: metadata.labels['topology.kubernetes.io/zone']
         - name: ALLOY_CLUSTER_INSTALLATION
           value: monitoring/r-alloy
-        - name: ALLOY_CLUSTER_INITIAL_SIZE
-          valueFrom:
-            configMapKeyRef:
-              key: members
-              name: r-alloy-initial-size
-              optional: true
+        - name: ALLOY_CLUSTER_INITIAL_SIZE_FILE
+          value: /etc/alloy-initial-size/members
         - name: ALLOY_STORAGE_VOLUME_SIZE
           value: 10GiB
         - name: ALLOY_CLUSTER_LEAVE_TIMEOUT
@@ -387,12 +383,8 @@ spec:
                   fieldPath: metadata.labels['topology.kubernetes.io/zone']
             - name: ALLOY_CLUSTER_INSTALLATION
               value: monitoring/r-alloy
-            - name: ALLOY_CLUSTER_INITIAL_SIZE
-              valueFrom:
-                configMapKeyRef:
-                  key: members
-                  name: r-alloy-initial-size
-                  optional: true
+            - name: ALLOY_CLUSTER_INITIAL_SIZE_FILE
+              value: /etc/alloy-initial-size/members
             - name: ALLOY_STORAGE_VOLUME_SIZE
               value: 10GiB
             - name: ALLOY_CLUSTER_LEAVE_TIMEOUT
@@ -436,6 +428,9 @@ spec:
               mountPath: /var/lib/alloy
             - name: tmp
               mountPath: /tmp
+            - name: initial-size
+              mountPath: /etc/alloy-initial-size
+              readOnly: true
       volumes:
         - name: config
           configMap:
@@ -443,6 +438,9 @@ spec:
         - name: tmp
           emptyDir:
             sizeLimit: 64Mi
+        - name: initial-size
+          configMap:
+            name: r-alloy-initial-size
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
