@@ -56,7 +56,7 @@ alloy:
     enabled: false
     # -- Deployment without clustering, on a volume that is deleted with the pod: a stopping pod hands its undelivered data to
     # another one, on the next free port after `alloy.listenPort`. The pods share no work. If not set, they do so, except with
-    # `controller.hostNetwork`, or if the HTTP server is protected (password, TLS, loopback) and there is no `keysSecret`.
+    # `controller.hostNetwork`, or if the HTTP server is protected (password, TLS, loopback) and there is no `keysSecret.name`.
     handover: null
     # -- The cluster's name. Members with another name are refused, and so are the pods of other releases.
     name: ""
@@ -67,10 +67,14 @@ alloy:
     # -- The pod's label that contains its failure domain. Kubernetes sets the default label from 1.35 on.
     zoneLabel: topology.kubernetes.io/zone
     keysSecret:
-      # -- A Secret with the keys that encrypt the traffic between members. Changes take effect without a restart.
+      # -- Your own Secret with the keys that encrypt the traffic between members. Changes take effect without a restart. To add
+      # keys to running members, follow the steps in the release's notes: a Secret with only a key would split the cluster.
       name: ""
-      # -- The Secret's key.
+      # -- That Secret's key.
       key: keys
+      # -- Without keys of your own, give a new cluster a random key in the Secret `NAME-member-keys`. Members that already run
+      # without keys get none, and `helm template` and Argo CD generate none.
+      generate: true
   # -- DaemonSet without clustering: `discovery.kubernetes` finds the pods of the agent's `node`, or of the whole `cluster`.
   # `auto` is `node`, with a toleration for all taints, so that every node has an agent; it is `cluster` if
   # `controller.nodeSelector` or `.affinity` excludes nodes.

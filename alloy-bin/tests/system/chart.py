@@ -4,7 +4,7 @@
 Renders every values file in charts/alloy/ci and the values inside the GitOps examples; compares with the golden renders; validates strictly against
 Kubernetes' schemas and the CRDs' own; looks for what schemas cannot see (chart_rules.py); has Alloy itself validate the configurations and take the
 arguments that come out; tries the values of ci/cases.yaml, and values that must be refused; lints, packages and installs by dry run;
-applies renders to an API server. --update writes the golden renders anew.
+applies renders to an API server, and checks the generated key there (chart_keys.py). --update writes the golden renders anew.
 
 CRD_SCHEMAS names a folder with JSON schemas of the CRDs (`application_v1alpha1.json`). `.ci/build` makes both versions of Helm.
 """
@@ -19,6 +19,7 @@ import re
 import subprocess
 import tarfile
 import textwrap
+import traceback
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
@@ -27,11 +28,13 @@ from lib.tools import only_one, restart_with
 restart_with("chart", ["kubernetes-validate==1.37.0", "PyYAML==6.0.3", "jsonschema==4.26.0"])
 
 import chart_cases
+import chart_keys
 import chart_rules
 import jsonschema
 import kubernetes_validate
 import yaml
 from lib import CACHE, FOLDER, OPTIONS, ROOT, fail, find, kubernetes, main, need, say
+from lib.programs import Failure
 
 Json = dict[str, Any]
 CHART, HELMS = ROOT / "charts/alloy", ("helm3", "helm4")
@@ -148,6 +151,7 @@ REFUSED = [
         message="the volume a is read-only",
     ),
 ]
+API_FLAGS = [flag.replace("AlwaysAllow", "RBAC") for flag in kubernetes.WITHOUT_NODES]
 RESULTS: list[bool] = []
 
 
@@ -230,7 +234,12 @@ def test() -> None:
         check_package(name)
     check_scaling()
     check_notes()
-    check_apply()
+    if missing := [name for name in (*kubernetes.NEEDS, "kubectl") if not find(name)]:
+        print(f"NOT RUN: the checks with an API server need {', '.join(missing)}")
+    else:
+        kubernetes.start_api(flags=API_FLAGS)
+        check_apply()
+        check_keys()
     say(f"{sum(RESULTS)} passed, {RESULTS.count(False)} failed")
     if not all(RESULTS):
         fail("the chart has faults")
@@ -429,10 +438,6 @@ def check_notes() -> None:
 
 def check_apply() -> None:
     """`helm template | kubectl apply` works again after any change, although a Job and a Pod cannot be changed."""
-    if missing := [name for name in (*kubernetes.NEEDS, "kubectl") if not find(name)]:
-        print(f"NOT RUN: kubectl apply needs {', '.join(missing)}")
-        return
-    kubernetes.start_api()
     kubernetes.create("/api/v1/namespaces", {"metadata": {"name": "monitoring"}})
     changes: list[Json] = [
         {},
@@ -461,6 +466,20 @@ def check_apply() -> None:
                 check=False,
             )
             expect(f"{name} template | kubectl apply: {values}", not done.returncode, done.stderr)
+
+
+def check_keys() -> None:
+    def run_all(name: str) -> None:
+        for number, check in enumerate(chart_keys.CHECKS):
+            wrong = ""
+            try:
+                check(chart_keys.Installation(name, f"{name}-{number}"))
+            except Failure as failure:
+                wrong = "".join(traceback.format_exception(failure))
+            expect(f"{name}: {check.__name__.replace('_', ' ')}", not wrong, wrong)
+
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        list(pool.map(run_all, HELMS))
 
 
 def compare_with_golden(releases: dict[str, str]) -> None:

@@ -30,8 +30,8 @@
 {{- with $alloy.clustering.name }}
 - --cluster.name={{ . }}
 {{- end }}
-{{- if $alloy.clustering.keysSecret.name }}
-- --cluster.keys-file=/etc/alloy-cluster/{{ $alloy.clustering.keysSecret.key }}
+{{- with include "alloy.keysFile" . }}
+- --cluster.keys-file={{ . }}
 {{- end }}
 {{- end }}
 {{- with $alloy.extraArgs }}

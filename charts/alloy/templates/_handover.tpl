@@ -8,7 +8,7 @@
 {{- if and (eq .Values.controller.type "deployment") (not $isClustered) (include "alloy.isStorageEphemeral" .) -}}
   {{- /* The chart opens no port by itself on a node, nor one without keys in a pod whose HTTP port the user has protected. */}}
   {{- $isProtected := or (include "alloy.hasPassword" .) (eq (upper $alloy.listenScheme) "HTTPS") (include "alloy.listensOnLoopback" .) -}}
-  {{- $default := not (or .Values.controller.hostNetwork (and $isProtected (not (include "alloy.hasClusterKeys" .)))) -}}
+  {{- $default := not (or .Values.controller.hostNetwork (and $isProtected (not (include "alloy.hasOwnKeys" .)))) -}}
   {{- if kindIs "invalid" $alloy.clustering.handover | ternary $default $alloy.clustering.handover }}true{{ end -}}
 {{- end -}}
 {{- end }}
@@ -29,8 +29,8 @@
   valueFrom:
     fieldRef:
       fieldPath: status.podIP
-{{- with .Values.alloy.clustering.keysSecret }}{{ if .name }}
+{{- with include "alloy.keysFile" . }}
 - name: ALLOY_CLUSTER_KEYS_FILE
-  value: /etc/alloy-cluster/{{ .key }}
-{{- end }}{{ end }}
+  value: {{ . }}
+{{- end }}
 {{- end }}

@@ -10,7 +10,7 @@ alloy: >-
   initialDelaySeconds lifecycle listenAddr listenPort listenScheme livenessProbe mounts readinessProbe resources securityContext
   stabilityLevel stagedRollout startupFailureThreshold startupProbe storage storagePath timeoutSeconds uiPathPrefix
 alloy.clustering: enabled handover keysSecret name portName zoneAware zoneLabel
-alloy.clustering.keysSecret: key name
+alloy.clustering.keysSecret: generate key name
 alloy.configMap: check content create files folder key name tpl
 alloy.mounts: dockercontainers extra varlog
 alloy.resources: claims limits requests

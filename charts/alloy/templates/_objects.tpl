@@ -41,11 +41,6 @@
 {{- if regexMatch `^(127\.|localhost$|\[?::1\]?$)` .Values.alloy.listenAddr }}true{{ end -}}
 {{- end }}
 
-{{- define "alloy.hasClusterKeys" -}}
-{{- $alloy := .Values.alloy -}}
-{{- if or $alloy.clustering.keysSecret.name (include "alloy.extraFlag" (list . "cluster.keys-file")) (contains "ALLOY_CLUSTER_KEYS" (toJson $alloy.extraEnv)) }}true{{ end -}}
-{{- end }}
-
 {{- /* As YAML: the settings of the autoscaler. The older keys beside `horizontal` count, unless both forms have their own `enabled`. */}}
 {{- define "alloy.autoscaling" -}}
 {{- $both := .Values.controller.autoscaling -}}

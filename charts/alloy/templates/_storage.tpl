@@ -216,8 +216,8 @@
 - name: {{ include "alloy.volumeName" (list . "tmp") }}
   mountPath: /tmp
 {{- end }}
-{{- if .Values.alloy.clustering.keysSecret.name }}
-- name: cluster-keys
+{{- if include "alloy.keysFile" . }}
+- name: {{ include "alloy.volumeName" (list . "cluster-keys") }}
   mountPath: /etc/alloy-cluster
   readOnly: true
 {{- end }}
@@ -263,11 +263,16 @@
 - name: {{ $name }}
   {{- $storage.volume | default (dict "emptyDir" dict) | toYaml | nindent 2 }}
 {{- end }}
-{{- with .Values.alloy.clustering.keysSecret.name }}
-- name: cluster-keys
+{{- if include "alloy.keysFile" . }}
+- name: {{ include "alloy.volumeName" (list . "cluster-keys") }}
   secret:
+    {{- with .Values.alloy.clustering.keysSecret.name }}
     secretName: {{ . }}
     defaultMode: 0440
+    {{- else }}
+    {{- /* With the default mode, the agent can read the file also in a pod without fsGroup. No other container mounts it. */}}
+    secretName: {{ include "alloy.generatedSecret" . }}
+    {{- end }}
 {{- end }}
 {{- with include "alloy.initialSizeMap" . }}
 - name: {{ include "alloy.volumeName" (list $ "initial-size") }}

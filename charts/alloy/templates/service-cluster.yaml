@@ -3,7 +3,7 @@
 {{- if or .Values.alloy.clustering.enabled (eq .Values.controller.type "statefulset") }}
 apiVersion: v1
 kind: Service
-{{ include "alloy.metadata" (list . (include "alloy.clusterService" .) (dict "app.kubernetes.io/component" "cluster") nil) }}
+{{ include "alloy.metadata" (list . (include "alloy.clusterService" .) (dict "app.kubernetes.io/component" "cluster") (include "alloy.keyAnnotations" . | fromYaml)) }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true

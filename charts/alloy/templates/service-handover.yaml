@@ -3,7 +3,7 @@
 {{- if include "alloy.handsOver" . }}
 apiVersion: v1
 kind: Service
-{{ include "alloy.metadata" (list . (printf "%s-handover" (include "alloy.fullname" .)) (dict "app.kubernetes.io/component" "handover") nil) }}
+{{ include "alloy.metadata" (list . (printf "%s-handover" (include "alloy.fullname" .)) (dict "app.kubernetes.io/component" "handover") (include "alloy.keyAnnotations" . | fromYaml)) }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
