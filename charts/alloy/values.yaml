@@ -49,7 +49,9 @@ alloy:
     key: null
     # -- Run `alloy validate` in a Job before each upgrade, and let `helm test` fail if the agents refuse the configuration.
     check: true
-  # -- Try a changed configuration on one pod first, and go back if a pipeline stops there.
+  # -- Try a changed configuration, and go back if a pipeline stops. One pod tries it first, and then all. A fault that shows only
+  # on all pods, such as a bad discovery rule, hits all of them until it is found, which can take minutes. After a refusal, a pod
+  # without a saved version (a new one, or one replaced without a claim) stays unready until you correct or revert the change.
   stagedRollout: false
   clustering:
     # -- Distribute targets and log files among the pods.

@@ -1,4 +1,4 @@
-# A cluster that tries each configuration on one pod first.
+# A cluster that tries each configuration before it accepts it.
 alloy:
   stagedRollout: true
   clustering:
