@@ -6,9 +6,12 @@ receiver. No scrape, line or acknowledged span may be lost or doubled. This take
 
 --situation runs one of these with the StatefulSet instead, and prints what was lost, doubled and stale:
 
-  dead-node    a node dies for good with its volumes during an outage; --nodes 3 gives each member its own node
-  upgrade      `helm upgrade` from the chart of the commit --released, whose agent .ci/run has built
-  bad-change   good, invalid and harmful changes, `helm rollback` and a scale-up meet the chart's hook and the staged rollout
+  dead-node         a node dies for good with its volumes during an outage; --nodes 3 gives each member its own node
+  new-installation  the generated key keeps a pod of another namespace out, and lasts through an upgrade and a rollback
+  upgrade           `helm upgrade` from the chart of the commit --released, whose agent .ci/run has built; then the notes' steps add a key
+  bad-change        good, invalid and harmful changes and `helm rollback` meet the chart's hook and the staged rollout
+  refused-change    a pod is added after a refusal; `helm rollback` and a corrected upgrade each end on one version
+  api-outage        scaling restarts no pod, and a crashed container restarts while the API server is away
 
 `--situation discovery` only compares the targets of `discovery.kubelet` with those of the API server.
 """
@@ -26,10 +29,12 @@ from cluster.node import Node, start_nodes
 from cluster.pods import follow_pods
 from lib import OPTIONS, fail, find, main, need, say
 from lib.programs import Failure
+from workloads.api_outage import test_api_outage
 from workloads.daemonset import test_daemonset
 from workloads.deployment import test_default_deployment, test_gateway
 from workloads.discovery import test_discovery
-from workloads.situations import test_bad_change, test_dead_node, test_upgrade
+from workloads.keys import test_new_installation
+from workloads.situations import test_bad_change, test_dead_node, test_refused_change, test_upgrade
 from workloads.statefulset import test_statefulset
 
 SITUATIONS: dict[str, Callable[[list[Node]], None]] = {
@@ -41,8 +46,11 @@ SITUATIONS: dict[str, Callable[[list[Node]], None]] = {
     ),
     "discovery": test_discovery,
     "dead-node": test_dead_node,
+    "new-installation": lambda _: test_new_installation(),
     "upgrade": lambda _: test_upgrade(machine.scratch() / "released/charts/alloy"),
     "bad-change": lambda _: test_bad_change(),
+    "refused-change": lambda _: test_refused_change(),
+    "api-outage": lambda _: test_api_outage(),
 }
 
 
@@ -102,5 +110,5 @@ if __name__ == "__main__":
         fetch=fetch,
         situation="rollouts",
         nodes="2",
-        released="65e6654a",
+        released="d78f3cd0",
     )

@@ -2,6 +2,7 @@
 
 import contextlib
 import dataclasses
+import http.client
 import threading
 import time
 
@@ -40,7 +41,9 @@ def follow_pods() -> None:
 
 
 def handle_events() -> None:
-    with (FOLDER / "pods.log").open("w", buffering=1) as log:
+    # A test may end the API server.
+    ended = contextlib.suppress(OSError, http.client.HTTPException)
+    with (FOLDER / "pods.log").open("w", buffering=1) as log, ended:
         # The API server ends a watch after half an hour at the earliest, which is longer than any test.
         for kind, body in watch("/api/v1/pods"):
             pod = parse(kind, body)

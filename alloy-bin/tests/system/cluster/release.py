@@ -118,8 +118,15 @@ class Release:
 
     def try_helm(self, command: str, *arguments: str) -> str:
         """Returns what Helm says if it fails, and otherwise nothing."""
+        ran = self.run_helm(command, *arguments)
+        return f"{ran.returncode} {ran.stderr[-2000:]}" if ran.returncode else ""
+
+    def notes(self) -> str:
+        return self.run_helm("status").stdout.partition("NOTES:")[2]
+
+    def run_helm(self, command: str, *arguments: str) -> subprocess.CompletedProcess[str]:
         homes = {f"HELM_{kind}_HOME": f"{scratch()}/helm" for kind in ("CACHE", "CONFIG", "DATA")}
-        ran = subprocess.run(
+        return subprocess.run(
             [need(self.program), command, "alloy", f"--namespace={self.namespace}", *arguments],
             env=os.environ
             | homes
@@ -129,4 +136,3 @@ class Release:
             text=True,
             check=False,
         )
-        return f"{ran.returncode} {ran.stderr[-2000:]}" if ran.returncode else ""

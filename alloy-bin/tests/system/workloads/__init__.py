@@ -6,6 +6,8 @@
 | `daemonset.py` | an agent on each node, which reads the kubelet's logs |
 | `deployment.py` | gateways for OTLP, with and without clustering |
 | `situations.py` | what else happens to the StatefulSet: a dead node, an upgrade from the last release, bad changes |
+| `keys.py` | its keys, and an agent of another namespace that tries to join |
+| `api_outage.py` | a crash of its container while the API server is away |
 | `discovery.py` | the targets of `discovery.kubelet` |
 | `scrapes.py` | targets that number their answers, and the Prometheus that must have each |
 | `store.py` | a receiver of lines and spans that notes each arrival |

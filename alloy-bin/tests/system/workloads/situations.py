@@ -13,8 +13,9 @@ from cluster.release import PATIENCE_S
 from lib import fail, wait_until
 from lib.kubernetes import request
 
-from .scrapes import ADDRESSES, INTERVAL_S, PORT
-from .statefulset import DISCOVERY, PIPELINES, StatefulSet, get
+from .keys import add_keys_by_the_notes, expect_stranger_refused, generated_key
+from .scrapes import INTERVAL_S
+from .statefulset import DISCOVERY, PIPELINES, STATIC_TARGETS, StatefulSet, get
 
 # A member that dies may lose the scrapes of its last 3 s, and the others notice its death after 3 s.
 DEATH_S = 3
@@ -69,11 +70,10 @@ def replace_with_new_volume(release: StatefulSet, pod: str) -> None:
 
 
 def test_upgrade(released_chart: pathlib.Path) -> None:
-    """`helm upgrade` replaces the last release's chart and agent. It begins during an outage."""
+    """`helm upgrade` replaces the last release's chart and agent. It begins during an outage. Then the cluster gets a key."""
     release = StatefulSet()
     # The released agent is built without the components for Kubernetes.
-    targets = ", ".join(f'{{ __address__ = "{address}:{PORT}" }}' for address in ADDRESSES)
-    release.configure(f'discovery.relabel "targets" {{ targets = [{targets}] }}' + PIPELINES)
+    release.configure(STATIC_TARGETS + PIPELINES)
     # Without a name, each chart chooses its default, and old and new pods must still form one cluster.
     release.values["alloy"]["clustering"] = {"name": ""}
     del release.values["image"]
@@ -94,10 +94,17 @@ def test_upgrade(released_chart: pathlib.Path) -> None:
     release.helm("test")
     release.end(f"an upgrade to {release.version()}").expect_complete()
     release.expect_orderly_ends(old)
+    if generated_key(release):
+        fail("the upgrade has generated a key")
+
+    release.begin()
+    add_keys_by_the_notes(release)
+    expect_stranger_refused(release, "")
+    release.end("the steps of the notes that add a key").expect_complete()
 
 
 def test_bad_change() -> None:
-    """With the staged rollout, good and harmful changes are deployed and rolled back, and a pod is added after a refusal."""
+    """With the staged rollout, good and harmful changes are deployed and rolled back."""
     release, good = StatefulSet(), DISCOVERY + PIPELINES
     release.values["alloy"]["stagedRollout"] = True
     release.install()
@@ -125,22 +132,8 @@ def test_bad_change() -> None:
         fail(f"{outcome}: {outcome.doubled[:3]}, {outcome.missed[:3]}")
 
     release.begin()
-    add_volume()
-    release.size += 1
-    release.values["controller"]["replicas"] = release.size
-    release.upgrade()
-    release.wait_replaced([])
-    release.wait_members_agree()
-    if not all(first in get(pod, "/metrics") for pod in release.pods()):
-        fail("the new pod does not run the version of the others")
-    release.scrapes.wait_scraped(3)
-    release.end("a scale-up after the refusal").expect_complete()
-
-    release.begin()
-    release.size -= 1
-    release.values["controller"]["replicas"] = release.size
     roll_back(release, first, "1")
-    release.end("the rollback of the refused change and of the scale-up").expect_complete()
+    release.end("the rollback of the refused change").expect_complete()
 
     release.begin()
     expect_trial_refuses(
@@ -156,6 +149,62 @@ def test_bad_change() -> None:
     roll_back(release, first, "1")
     expect_one_change_of_series(release, "the rollback of the label")
     release.expect_no_crash()
+
+
+def test_refused_change() -> None:
+    """A pod that is added after a refusal has no version to run. A rollback ends that, and so does a corrected upgrade."""
+    release, good = StatefulSet(), DISCOVERY + PIPELINES
+    release.values["alloy"]["stagedRollout"] = True
+    release.install()
+    release.begin()
+    first, pods = release.digest(), release.pods()
+    expect_trial_refuses(release, good.replace('"go_.*"', '".*"'), "passed on")
+
+    release.begin()
+    # The new pod must also stop this rolling update.
+    release.values["controller"]["podAnnotations"] = {"changed": "yes"}
+    expect_added_pod_waits(release, first)
+    release.size = 3
+    roll_back(release, first, "1")
+    release.wait_members_agree()
+    if release.pods() != pods:
+        fail(f"the pods {pods} have become {release.pods()}")
+    release.end("a scale-up after a refusal, and the rollback of both").expect_complete()
+    release.say("all 3 pods run the first version")
+
+    # The added pod may have saved the first version before it was removed.
+    request(
+        "DELETE", f"/api/v1/namespaces/{release.namespace}/persistentvolumeclaims/alloy-wal-alloy-3"
+    )
+    del release.values["controller"]["podAnnotations"], release.values["controller"]["replicas"]
+    expect_trial_refuses(release, good.replace('"go_.*"', '".+"'), "passed on")
+    release.begin()
+    expect_added_pod_waits(release, first)
+    expect_trial_accepts(release, good.replace('"go_.*"', '"go_.+"'))
+    release.wait_replaced([])
+    release.wait_members_agree()
+    release.end("a scale-up after a refusal, and a corrected upgrade").expect_complete()
+    release.say("all 4 pods run the corrected version")
+
+
+def expect_added_pod_waits(release: StatefulSet, accepted: str) -> None:
+    """Adds a pod while the files are refused. It must stay unready and scrape nothing, and the others must go on."""
+    old = release.pods()
+    add_volume()
+    release.scale(len(old) + 1)
+    wait_until(
+        "the added pod answers",
+        lambda: len(release.pods()) > len(old) and get(release.pods()[-1], "/metrics"),
+        PATIENCE_S,
+    )
+    # A pod that took its share would be ready long before these scrapes end.
+    release.scrapes.wait_scraped(6)
+    *others, added = release.pods()
+    if added.is_ready or any(one.client == added.address for one in release.scrapes.served):
+        fail(f"the added pod works with refused files: {added}\n{added.said()[-2000:]}")
+    if others != old or not all(accepted in get(pod, "/metrics") for pod in others):
+        fail(f"the other pods have not kept the accepted version: {others}")
+    release.say(f"{added.name} stays unready, and the others keep the accepted version")
 
 
 def expect_trial_accepts(release: StatefulSet, config: str) -> None:

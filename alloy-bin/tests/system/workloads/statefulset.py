@@ -24,6 +24,9 @@ discovery.kubernetes "targets" {
 }
 discovery.relabel "targets" { targets = discovery.kubernetes.targets.targets }
 """
+LISTED = ", ".join(f'{{ __address__ = "{address}:{PORT}" }}' for address in ADDRESSES)
+# This replaces `DISCOVERY` for an agent that cannot ask the API server.
+STATIC_TARGETS = f'discovery.relabel "targets" {{ targets = [{LISTED}] }}'
 PIPELINES = f"""
 prometheus.scrape "all" {{
   targets = discovery.relabel.targets.output; forward_to = [prometheus.relabel.trim.receiver]
@@ -85,6 +88,10 @@ class StatefulSet(Release):
         self.config = config
         self.values["alloy"]["configMap"]["content"] = config.replace("; ", "\n")
 
+    def scale(self, size: int) -> None:
+        self.size = self.values["controller"]["replicas"] = size
+        self.upgrade()
+
     def begin(self) -> None:
         """Waits until the members work together. What follows is judged."""
         self.wait_members_agree()
@@ -114,12 +121,10 @@ class StatefulSet(Release):
         self.store.come_back()
 
     def wait_members_agree(self) -> None:
-        def sees_all(pod: Pod) -> bool:
-            peers = json.loads(get(pod, "/api/v0/web/peers"))
-            names = sorted(peer["name"] for peer in peers if peer["state"] == "participant")
-            return names == [f"alloy-{number}" for number in range(self.size)]
-
-        wait_until("the members see each other", lambda: all(map(sees_all, self.pods())))
+        names = [f"alloy-{number}" for number in range(self.size)]
+        wait_until(
+            "the members see each other", lambda: all(peers(pod) == names for pod in self.pods())
+        )
 
     def wait_all_report(self, what: str, line: str) -> None:
         """Waits until each member has this text among its metrics."""
@@ -154,6 +159,12 @@ def get(pod: Pod, path: str) -> str:
     with urllib.request.urlopen(f"http://{pod.address}:12345{path}", timeout=10) as answer:
         body: bytes = answer.read()
     return body.decode()
+
+
+def peers(pod: Pod) -> list[str]:
+    """Returns the names of the members that share the work, as this one sees them."""
+    members = json.loads(get(pod, "/api/v0/web/peers"))
+    return sorted(member["name"] for member in members if member["state"] == "participant")
 
 
 def test_statefulset() -> None:
