@@ -4,6 +4,7 @@ import hashlib
 import json
 import os
 import pathlib
+import re
 import shutil
 import subprocess
 import sys
@@ -36,6 +37,13 @@ def build_released(commit: str, program: str) -> None:
     source.mkdir()
     build("git", "-C", ROOT, "archive", f"--output={source}.tar", commit)
     build("tar", "-x", "-C", source, "-f", f"{source}.tar", "charts", "Cargo.toml", "LICENSE")
+    # Until the version is raised, the release has the same tag as this commit, and one image would replace the other.
+    for name, line in (
+        ("Cargo.toml", r'^version = "[^"]*'),
+        ("charts/alloy/Chart.yaml", r"^appVersion: .*"),
+    ):
+        text = (source / name).read_text()
+        (source / name).write_text(re.sub(line, r"\g<0>-released", text, flags=re.MULTILINE))
     # build.sh would also write manual pages, for which the released agent of .ci/run has no command.
     parts = f"{ARCH}={program},{scratch()}/target/package/{ARCH}"
     build(sys.executable, source / "charts/image/oci.py", folder() / "released.tar", parts)
