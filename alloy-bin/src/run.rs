@@ -25,7 +25,7 @@ use crate::logging::Logs;
 use crate::open_files;
 use crate::outbox::UnownedLogs;
 use crate::ownership::{self, ClusterFlags, Joined, Links};
-use crate::readiness::Readiness;
+use crate::readiness;
 use crate::server::{self, Divert, Listener};
 use crate::service_manager::ServiceManager;
 use crate::storage;
@@ -266,13 +266,13 @@ async fn serve(mut flags: RunFlags, mut more: MoreFlags) -> anyhow::Result<ExitC
 
     // 4. When discovery has answered, the agent is ready: the node takes its share of the keys.
     let manager = Arc::new(ServiceManager::from_environment());
-    let readiness = Readiness {
-        state: state.clone(),
-        manager: manager.clone(),
-        address,
-        config: flags.config.clone(),
-    };
-    let starting = spawn(readiness.follow(graph.suspension()));
+    let (node, config) = (ownership.me(), flags.config.clone());
+    let starting = spawn(readiness::follow(
+        state.clone(),
+        manager.clone(),
+        graph.suspension(),
+        move || tracing::info!(%address, node, config = %config.display(), "the agent is running"),
+    ));
 
     // 5. Stop: hand over the keys, stop each component before those it sends to, finish the logs, and leave the cluster.
     let mut withdrawn = std::pin::pin!(async {
