@@ -57,6 +57,8 @@ pub struct Rollout {
     own: Status,
     /// The versions that were accepted before, the oldest first.
     earlier: Vec<String>,
+    /// True if the files have changed to one of these. The first files of a member may be outdated, so they are no revert.
+    is_revert: bool,
     /// True until the member has decided whether it starts with its files.
     is_starting: bool,
     provisional: Option<Provisional>,
@@ -84,6 +86,7 @@ impl Rollout {
                 ..Status::default()
             },
             earlier: Vec::new(),
+            is_revert: false,
             is_starting: saved != Some(first),
             provisional: None,
             is_ahead: false,
@@ -169,9 +172,7 @@ impl Rollout {
             self.provisional = None;
             self.is_starting |= accepted.is_none();
             self.turn_to(version);
-            if is_revert && self.own.is_pending() {
-                self.accept(Stage::Forced);
-            }
+            self.is_revert = is_revert;
         }
         self.own.unset_variables = unset_variables;
     }
@@ -227,9 +228,11 @@ impl Rollout {
         if self.own.is_pending() {
             self.follow_rounds(&peers);
         }
+        let awaits_files = self.wait_for_files(now, members);
+        let may_revert = self.is_revert && (beginning == Beginning::One || !awaits_files);
         if !self.own.is_pending() {
             // No verdict takes back an accepted version.
-        } else if peers.iter().any(|(_, it)| it.stage == Stage::Forced) {
+        } else if may_revert || peers.iter().any(|(_, it)| it.stage == Stage::Forced) {
             self.accept(Stage::Forced);
         } else if self.own.is_refused_by(&self.me) {
             // Only a new round or a new process ends this refusal.
@@ -239,10 +242,10 @@ impl Rollout {
             self.accept(Stage::Accepted);
         } else if self.may_start_with_files(members, &peers) {
             self.start_with_files(now, members);
-        } else if self.own.stage == Stage::Refused {
+        } else if self.own.stage == Stage::Refused || awaits_files && self.own.stage.is_on_trial() {
             self.own.stage = Stage::Observing;
-        } else if self.own.accepted.is_some() {
-            self.advance(now, members, beginning);
+        } else if self.own.accepted.is_some() && !awaits_files {
+            self.advance(&peers, beginning);
         }
         self.is_starting = false;
     }
@@ -292,21 +295,22 @@ impl Rollout {
         self.provisional = Some(Provisional { until, saved });
     }
 
-    /// Takes the next step of a trial.
-    fn advance(&mut self, now: Instant, members: &[Member], beginning: Beginning) {
+    /// Returns true as long as this member has to wait for the files of others.
+    fn wait_for_files(&mut self, now: Instant, members: &[Member]) -> bool {
         if self.awaited(members).is_empty() {
             self.awaiting_since = None;
-        } else if now < *self.awaiting_since.get_or_insert(now) + FILES_PATIENCE {
-            if self.own.stage.is_on_trial() {
-                self.own.stage = Stage::Observing;
-            }
-            return;
+            return false;
         }
+        now < *self.awaiting_since.get_or_insert(now) + FILES_PATIENCE
+    }
+
+    /// Takes the next step of a trial.
+    fn advance(&mut self, peers: &[&Member], beginning: Beginning) {
         let own = (Reverse(self.own.work.count_ones()), &self.me);
         let mut are_ready = self.own.stage == Stage::Waiting;
         let mut have_passed = self.own.stage == Stage::Passed;
         let (mut is_first, mut is_tried, mut has_one_passed) = (true, false, false);
-        for (name, status) in self.peers(members) {
+        for (name, status) in peers {
             let is_current = status.is_older || status.round == self.own.round;
             is_tried |= is_current && status.stage.is_on_trial();
             has_one_passed |= is_current && status.stage == Stage::Passed;
@@ -330,7 +334,7 @@ impl Rollout {
     /// Forgets all verdicts, and deals with this version from now on.
     fn turn_to(&mut self, version: &str) {
         version.clone_into(&mut self.own.version);
-        self.awaiting_since = None;
+        (self.awaiting_since, self.is_revert) = (None, false);
         self.begin_round(0, "");
         if self.own.has_accepted(version) {
             self.own.stage = Stage::Accepted;
@@ -350,7 +354,7 @@ impl Rollout {
         self.begin_round(0, "");
         // Version 0.3.0 follows without a trial if the work of an accepted version covers its own.
         (self.own.stage, self.own.work) = (stage, u64::MAX);
-        (self.provisional, self.is_ahead) = (None, false);
+        (self.provisional, self.is_ahead, self.is_revert) = (None, false, false);
     }
 
     fn remember(&mut self, version: String) {

@@ -303,7 +303,7 @@ fn a_good_version_runs_on_one_member_first_and_then_on_all() {
 }
 
 #[test]
-fn other_keys_are_loaded_by_all_members_together_and_reverted_by_each_with_its_files() {
+fn other_keys_are_loaded_and_reverted_by_all_members_together_whenever_their_files_come() {
     for seed in seeds() {
         let mut world = World::new(NetworkOptions::healthy(seed), &[0b11; 3]);
         for name in ["m0", "m1", "m2"] {
@@ -314,12 +314,21 @@ fn other_keys_are_loaded_by_all_members_together_and_reverted_by_each_with_its_f
         world.run_until("all try", MOMENT, |world| world.all_run(RELABELED));
         world.run_until("all accept", PROMISED, |world| world.all_accept(RELABELED));
         for name in ["m2", "m0", "m1"] {
+            world.run_for(TRIAL);
+            assert!(world.all_run(RELABELED), "seed {seed}");
             world.agent(name).files = OLD;
-            world.run_for(MOMENT);
-            let follows_files = |agent: &Agent| agent.running == agent.files;
-            assert!(world.agents.values().all(follows_files), "seed {seed}");
         }
+        world.run_until("all go back", MOMENT, |world| world.all_accept(OLD));
     }
+}
+
+#[test]
+fn any_other_revert_loads_at_once_on_each_member_that_gets_it() {
+    let mut world = World::new(NetworkOptions::healthy(1), &[0b11; 3]);
+    world.roll_out(GOOD);
+    world.agent("m1").files = OLD;
+    world.run_for(MOMENT);
+    assert_eq!(world.running(), [GOOD, OLD, GOOD]);
 }
 
 #[test]
