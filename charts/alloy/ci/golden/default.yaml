@@ -9,8 +9,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: alloy-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: alloy-0.5.0
 data:
   "config.alloy": |2
     logging {
@@ -29,8 +29,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: alloy-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: alloy-0.5.0
 spec:
   type: ClusterIP
   internalTrafficPolicy: Cluster
@@ -53,15 +53,15 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: alloy-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: alloy-0.5.0
 automountServiceAccountToken: false
 ---
 # Source: alloy/templates/tests/rollout.yaml
 apiVersion: v1
 kind: Pod
 metadata:
-  name: r-alloy-test-5abb9848
+  name: r-alloy-test-b646c0d2
   namespace: monitoring
   labels:
     app.kubernetes.io/instance: r
@@ -79,7 +79,7 @@ spec:
     - --expect=/etc/alloy
     - --insecure-skip-verify
     - --url=http://r-alloy.monitoring:12345
-    image: alloy:0.4.0
+    image: alloy:0.5.0
     imagePullPolicy: IfNotPresent
     name: doctor
     resources:
@@ -122,8 +122,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: r-alloy-validate
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: alloy-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: alloy-0.5.0
   annotations:
     helm.sh/hook: pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -140,8 +140,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: r-alloy-validate
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: alloy-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: alloy-0.5.0
   annotations:
     helm.sh/hook: pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -157,14 +157,14 @@ data:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: r-alloy-validate-8021f162
+  name: r-alloy-validate-cab21f58
   namespace: monitoring
   labels:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: r-alloy-validate
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: alloy-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: alloy-0.5.0
   annotations:
     helm.sh/hook: pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -206,7 +206,7 @@ spec:
           value: "true"
         - name: ALLOY_CLUSTER_LEAVE_TIMEOUT
           value: 75s
-        image: alloy:0.4.0
+        image: alloy:0.5.0
         imagePullPolicy: IfNotPresent
         name: alloy
         resources:
@@ -249,8 +249,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: alloy-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: alloy-0.5.0
 spec:
   minReadySeconds: 10
   revisionHistoryLimit: 10
@@ -281,7 +281,7 @@ spec:
       terminationGracePeriodSeconds: 90
       containers:
         - name: alloy
-          image: alloy:0.4.0
+          image: alloy:0.5.0
           imagePullPolicy: IfNotPresent
           args:
             - run

@@ -9,8 +9,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: alloy-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: alloy-0.5.0
 data:
   "config.alloy": |2
     logging {
@@ -29,8 +29,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: alloy-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: alloy-0.5.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -49,8 +49,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: alloy-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: alloy-0.5.0
 spec:
   type: ClusterIP
   internalTrafficPolicy: Cluster
@@ -73,15 +73,15 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: alloy-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: alloy-0.5.0
 automountServiceAccountToken: false
 ---
 # Source: alloy/templates/tests/rollout.yaml
 apiVersion: v1
 kind: Pod
 metadata:
-  name: r-alloy-test-5abb9848
+  name: r-alloy-test-b646c0d2
   namespace: monitoring
   labels:
     app.kubernetes.io/instance: r
@@ -99,7 +99,7 @@ spec:
     - --expect=/etc/alloy
     - --insecure-skip-verify
     - --url=http://r-alloy.monitoring:12345
-    image: alloy:0.4.0
+    image: alloy:0.5.0
     imagePullPolicy: IfNotPresent
     name: doctor
     resources:
@@ -142,8 +142,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: r-alloy-validate
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: alloy-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: alloy-0.5.0
   annotations:
     helm.sh/hook: pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -160,8 +160,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: r-alloy-validate
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: alloy-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: alloy-0.5.0
   annotations:
     helm.sh/hook: pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -177,14 +177,14 @@ data:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: r-alloy-validate-3af2d24b
+  name: r-alloy-validate-96429430
   namespace: monitoring
   labels:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: r-alloy-validate
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: alloy-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: alloy-0.5.0
   annotations:
     helm.sh/hook: pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -228,7 +228,7 @@ spec:
           value: "true"
         - name: ALLOY_CLUSTER_LEAVE_TIMEOUT
           value: 75s
-        image: alloy:0.4.0
+        image: alloy:0.5.0
         imagePullPolicy: IfNotPresent
         name: alloy
         resources:
@@ -271,8 +271,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: alloy-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: alloy-0.5.0
 spec:
   replicas: 1
   minReadySeconds: 10
@@ -304,7 +304,7 @@ spec:
       terminationGracePeriodSeconds: 90
       containers:
         - name: alloy
-          image: alloy:0.4.0
+          image: alloy:0.5.0
           imagePullPolicy: IfNotPresent
           args:
             - run
