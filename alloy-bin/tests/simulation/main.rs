@@ -46,6 +46,7 @@ mod promise {
     pub(crate) mod freshness;
     pub(crate) mod history;
     mod ledger;
+    mod listed;
     pub(crate) mod run;
     pub(crate) mod schedule;
     pub(crate) mod seeds;

@@ -8,6 +8,7 @@
 //! | `world.rs`, `member.rs`, `disk.rs` | the network and the endpoint, one process, and its volume |
 //! | `jobs.rs`, `sources.rs` | the program on top of the library |
 //! | `seeds.rs`, `suite.rs` | runs seeds and listed schedules, and prints those that fail |
+//! | `listed.rs` | the mark of a schedule that is expected to fail |
 //! | `history.rs` | the sources and the receiver |
 //! | `ledger.rs` | a sink that stores each row exactly once |
 //! | `announcements.rs` | the wait of a key that moves with a backlog |
@@ -29,6 +30,7 @@ mod freshness;
 mod history;
 mod jobs;
 mod ledger;
+mod listed;
 mod member;
 mod observer;
 mod run;
@@ -45,6 +47,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use history::{Item, SLOT_MS};
+use listed::Listed;
 use run::Run;
 use schedule::{FAULTS_BEGIN, Kind, Schedule};
 use seeds::Simulation as _;
@@ -98,6 +101,21 @@ fn a_printed_schedule_is_read_as_it_was() {
     for schedule in SEEDS.map(Schedule::random) {
         assert_eq!(Schedule::parse(&schedule.to_string()), Some(schedule));
     }
+}
+
+#[test]
+fn a_marked_schedule_has_to_fail_with_the_violations_that_its_mark_names() {
+    let list = Listed::parse_all("seed 1, 3 members\nexpected to fail with Lost, Late");
+    let check = |violations: &[&str], expected: &[&str]| {
+        let violations: Vec<String> = violations.iter().map(|text| (*text).to_owned()).collect();
+        let unexpected = list[0].unexpected(&violations);
+        let kinds: Vec<&str> = unexpected.iter().map(|text| listed::kind(text)).collect();
+        assert_eq!(kinds, expected);
+    };
+    check(&["Lost: 1", "Late: 2"], &[]);
+    check(&["Lost: 1", "Late: 2", "Doubled: 3"], &[]);
+    check(&["Late: 2"], &["Mark", "Late"]);
+    check(&[], &["Mark"]);
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use super::checker::{Totals, Verdict};
+use super::listed::{Listed, kind};
 use super::schedule::Schedule;
 
 /// The number of failures whose schedules are shrunk. Each takes about twenty runs.
@@ -47,21 +48,22 @@ pub(crate) trait Simulation {
         assert!(failed.is_empty(), "these seeds fail: {failed:?}");
     }
 
-    /// Panics if one of the printed schedules has a violation. The file in `PROMISE_SCHEDULES` takes their place.
+    /// Panics if a listed schedule has a violation without a mark, or lacks one that its mark names. The file in `PROMISE_SCHEDULES` takes their place.
     fn check_list(&self, usual: &str) {
         let list = match std::env::var_os("PROMISE_SCHEDULES") {
             Some(path) => std::fs::read_to_string(path).expect("PROMISE_SCHEDULES names a file"),
             None => usual.to_owned(),
         };
         let mut failures = 0;
-        for text in list.replace('\r', "").trim().split("\n\n") {
-            let schedule =
-                Schedule::parse(text).unwrap_or_else(|| panic!("this is no schedule:\n{text}"));
-            let verdict = self.verdict(&schedule);
-            println!("seed {}:{}", schedule.seed, verdict.totals);
-            if !verdict.violations.is_empty() {
-                self.print_failure(&schedule, &verdict.violations);
+        for listed in Listed::parse_all(&list) {
+            let verdict = self.verdict(&listed.schedule);
+            println!("seed {}:{}", listed.schedule.seed, verdict.totals);
+            let unexpected = listed.unexpected(&verdict.violations);
+            if !unexpected.is_empty() {
+                self.print_failure(&listed.schedule, &unexpected);
                 failures += 1;
+            } else if listed.is_marked() {
+                println!("As expected, {}", describe(&verdict.violations));
             }
         }
         assert_eq!(failures, 0, "the schedules above fail");
@@ -79,7 +81,7 @@ pub(crate) trait Simulation {
 fn describe(violations: &[String]) -> String {
     let mut kinds = BTreeSet::new();
     let mut firsts = violations.to_vec();
-    firsts.retain(|text| kinds.insert(text.split(':').next().map(str::to_owned)));
+    firsts.retain(|text| kinds.insert(kind(text).to_owned()));
     format!(
         "{} violations:\n  {}",
         violations.len(),
@@ -88,7 +90,7 @@ fn describe(violations: &[String]) -> String {
 }
 
 fn first_kind(violations: &[String]) -> Option<&str> {
-    violations.first()?.split(':').next()
+    violations.first().map(|text| kind(text))
 }
 
 fn seeds(usual: Range<u64>) -> Vec<u64> {

@@ -22,6 +22,7 @@ mod promise {
     pub(super) mod history;
     pub(super) mod jobs;
     mod ledger;
+    mod listed;
     pub(super) mod member;
     mod observer;
     pub(super) mod run;
