@@ -11,7 +11,7 @@ use crate::evidence::Stream;
 use crate::http::{self, Message};
 use crate::network::CLIENTS;
 use crate::promise::history::{Item, KEYS, Ms, Process, ROW_MS, Step};
-use crate::promise::schedule::{FAULTS_BEGIN, SOURCES_END};
+use crate::promise::schedule::FAULTS_BEGIN;
 use crate::wire::{EPOCH_MS, Packet, PacketKind};
 use crate::world::{Event, World};
 
@@ -149,7 +149,7 @@ impl World {
             let (key, number) = (numbers.next().unwrap(), numbers.next().unwrap());
             let item = Item { key, number };
             self.trace(format_args!("  {item:?}"));
-            if push_time(number) <= SOURCES_END {
+            if push_time(number) <= self.evidence.sources_end() {
                 self.evidence.run(Stream::Spans).history.store(item, step);
                 spans.push(item);
             }
@@ -162,7 +162,7 @@ impl World {
         let item @ Item { key, number } = call.push.item;
         self.trace(format_args!("{} acknowledges {item:?}", call.server));
         let is_wanted = key == DELTAS || error_span(number).is_some();
-        if is_wanted && push_time(number) <= SOURCES_END {
+        if is_wanted && push_time(number) <= self.evidence.sources_end() {
             let step = Step { at: self.now, by };
             self.evidence
                 .run(Stream::of_push(item))

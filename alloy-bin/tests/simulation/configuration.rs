@@ -23,6 +23,7 @@ pub(crate) enum Workload {
     MirroredFiles,
     /// Clients push traces, which are sampled, and deltas.
     Pushes,
+    FilesAndPushes,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,7 +42,8 @@ impl Workload {
             1 => Workload::Files,
             5 => Workload::MirroredFiles,
             2 | 6 => Workload::Pushes,
-            _ => Workload::Mirror,
+            3 => Workload::Mirror,
+            _ => Workload::FilesAndPushes,
         }
     }
 }
@@ -104,6 +106,18 @@ prometheus.remote_write "store" {{ endpoint {{ url = "http://{ENDPOINTS}/samples
     }
 
     fn other_pipelines(&self) -> String {
+        match self.workload {
+            Workload::OnlyScrapes => String::new(),
+            Workload::Mirror => format!(
+                r#"prometheus.remote_write "mirror" {{ endpoint {{ url = "http://{ENDPOINTS}/mirror" }}; wal {{ segment_bytes = "1MiB" }} }}"#
+            ),
+            Workload::Files | Workload::MirroredFiles => self.file_pipelines(),
+            Workload::Pushes => push_pipelines(),
+            Workload::FilesAndPushes => self.file_pipelines() + &push_pipelines(),
+        }
+    }
+
+    fn file_pipelines(&self) -> String {
         let line_mirror = match self.workload {
             Workload::MirroredFiles => {
                 format!(
@@ -112,22 +126,21 @@ prometheus.remote_write "store" {{ endpoint {{ url = "http://{ENDPOINTS}/samples
             }
             _ => String::new(),
         };
-        match self.workload {
-            Workload::OnlyScrapes => String::new(),
-            Workload::Mirror => format!(
-                r#"prometheus.remote_write "mirror" {{ endpoint {{ url = "http://{ENDPOINTS}/mirror" }}; wal {{ segment_bytes = "1MiB" }} }}"#
-            ),
-            Workload::Files | Workload::MirroredFiles => format!(
-                r#"
+        format!(
+            r#"
 local.file_match "shared" {{ path_targets = [{{ __path__ = "{SHARED_GLOB}" }}]; sync_period = "{REFRESH_MS}ms" }}
 loki.source.file "shared" {{ targets = local.file_match.shared.targets; forward_to = [loki.write.store.receiver]; clustering {{ enabled = true }} }}
 local.file_match "own" {{ path_targets = [{{ __path__ = "{LOCAL_GLOB}" }}]; sync_period = "{REFRESH_MS}ms" }}
 loki.source.file "own" {{ targets = local.file_match.own.targets; forward_to = [loki.write.store.receiver] }}
 loki.write "store" {{ endpoint {{ url = "http://{ENDPOINTS}/lines"; max_backoff_period = "2s" }}; {line_mirror}; wal {{ segment_bytes = "1MiB" }} }}
 "#
-            ),
-            Workload::Pushes => format!(
-                r#"
+        )
+    }
+}
+
+fn push_pipelines() -> String {
+    format!(
+        r#"
 otelcol.receiver.otlp "all" {{
   http {{ endpoint = "0.0.0.0:{OTLP_PORT}" }}
   output {{ traces = [otelcol.processor.tail_sampling.errors.input]; metrics = [otelcol.exporter.prometheus.store.input] }}
@@ -143,7 +156,5 @@ otelcol.exporter.otlphttp "store" {{
   retry_on_failure {{ initial_interval = "500ms"; max_interval = "2s" }}; wal {{ segment_bytes = "1MiB" }}
 }}
 "#
-            ),
-        }
-    }
+    )
 }

@@ -367,14 +367,14 @@ fn at_least_once(hit: &Hit, run: &Run) -> Budget {
 }
 
 /// Returns the items that were acknowledged in this time.
-fn pushed(run: &Run, times: RangeInclusive<Ms>) -> Vec<Item> {
+pub(crate) fn pushed(run: &Run, times: RangeInclusive<Ms>) -> Vec<Item> {
     items(run, |item| {
         let steps = &run.history.items[&item].accepted;
         steps.iter().any(|step| times.contains(&step.at))
     })
 }
 
-fn items(run: &Run, is_wanted: impl Fn(Item) -> bool) -> Vec<Item> {
+pub(crate) fn items(run: &Run, is_wanted: impl Fn(Item) -> bool) -> Vec<Item> {
     run.history
         .items
         .keys()

@@ -7,10 +7,24 @@ use serde_json::Value;
 
 use crate::evidence::Stream;
 use crate::promise::checker::Verdict;
+use crate::promise::history::SLOT_MS;
 use crate::promise::schedule::{Kind, Schedule};
+use crate::promise::times::TAKEOVER_MS;
 use crate::world::World;
 
 impl World {
+    /// Runs until the last items that are judged have arrived, or are overdue.
+    pub(crate) fn run_until_delivered(&mut self) {
+        let first = self.evidence.sources_end() + SLOT_MS;
+        for end in (first..=first + TAKEOVER_MS).step_by(1000) {
+            self.run_until(end);
+            let mut runs = self.evidence.runs.values();
+            if runs.all(|run| run.history.pending().next().is_none()) {
+                return;
+            }
+        }
+    }
+
     /// Demands that no member lists a problem that would make `alloy doctor` fail.
     pub(crate) fn check_problems(&mut self) {
         for host in self.running() {
@@ -46,6 +60,10 @@ impl World {
                     running.len()
                 ));
             }
+        }
+        if self.is_rolling() {
+            let finding = "Rolling: a rolling restart has not ended".to_owned();
+            self.evidence.findings.push(finding);
         }
         let lines = self.trace.lines();
         let set_aside = lines.filter(|line| line.contains("data is set aside"));

@@ -8,7 +8,7 @@ use crate::clients::{DELTAS, SERIES_DELTAS, delta_value, push_time};
 use crate::configuration::Workload;
 use crate::promise::history::{Item, Ms, Process, Step};
 use crate::promise::run::Run;
-use crate::promise::schedule::SOURCES_END;
+use crate::promise::schedule::Schedule;
 use crate::store::Sample;
 
 /// The kinds of items. Each has its own history and its own budgets.
@@ -42,6 +42,8 @@ pub(crate) struct Evidence {
     pub(crate) unjudged_lines: BTreeSet<Item>,
     /// The broken rules that concern no single item.
     pub(crate) findings: Vec<String>,
+    /// The last log lines of members that have left data behind, while other faults were near.
+    pub(crate) excused_exits: Vec<String>,
     /// The time and the value of the last sum of each series of deltas.
     sums: BTreeMap<u64, (i64, u64)>,
 }
@@ -82,8 +84,7 @@ impl Stream {
 }
 
 impl Evidence {
-    /// `last_slots` has those of the targets that end.
-    pub(crate) fn new(workload: Workload, last_slots: Vec<Item>) -> Evidence {
+    pub(crate) fn new(workload: Workload, schedule: &Schedule) -> Evidence {
         let others: &[Stream] = match workload {
             Workload::OnlyScrapes => &[],
             Workload::Mirror => &[Stream::Mirror],
@@ -94,9 +95,16 @@ impl Evidence {
                 Stream::LocalLines,
             ],
             Workload::Pushes => &[Stream::Spans, Stream::Deltas],
+            Workload::FilesAndPushes => &[
+                Stream::SharedLines,
+                Stream::LocalLines,
+                Stream::Spans,
+                Stream::Deltas,
+            ],
         };
         let mut run = Run::default();
-        run.history.markers = last_slots;
+        run.history.markers = schedule.markers();
+        run.history.sources_end = schedule.sources_end;
         let streams = others.iter().chain(&[Stream::Samples]);
         Evidence {
             runs: streams.map(|stream| (*stream, run.clone())).collect(),
@@ -108,6 +116,11 @@ impl Evidence {
         self.runs.contains_key(&stream)
     }
 
+    /// Returns the time of the last items that are judged.
+    pub(crate) fn sources_end(&self) -> Ms {
+        self.runs[&Stream::Samples].history.sources_end
+    }
+
     pub(crate) fn run(&mut self, stream: Stream) -> &mut Run {
         self.runs.get_mut(&stream).unwrap()
     }
@@ -115,7 +128,7 @@ impl Evidence {
     /// Returns the number of the page.
     pub(crate) fn note_scrape(&mut self, scrape: Scrape) -> usize {
         for stream in [Stream::Samples, Stream::Mirror] {
-            if self.has(stream) && scrape.is_kept && scrape.item.due() <= SOURCES_END {
+            if self.has(stream) && scrape.is_kept && scrape.item.due() <= self.sources_end() {
                 self.run(stream).history.accept(scrape.item, scrape.step);
             }
         }
@@ -182,7 +195,7 @@ impl Evidence {
 
     fn note_stored_scrape(&mut self, stream: Stream, step: Step, number: u64) {
         let scrape = self.scrapes[number as usize];
-        if scrape.item.due() > SOURCES_END {
+        if scrape.item.due() > self.sources_end() {
             return;
         }
         let history = &mut self.run(stream).history;
@@ -199,6 +212,7 @@ impl Evidence {
             .sums
             .insert(series, (sample.time_ms, sum))
             .unwrap_or((0, 0));
+        let sources_end = self.sources_end();
         for number in series * SERIES_DELTAS..(series + 1) * SERIES_DELTAS {
             let digit = |sum: u64| sum / delta_value(number) % 16;
             // The digit of an older delta goes from zero to one when two sides of a split write in turn.
@@ -206,7 +220,7 @@ impl Evidence {
                 true => 0,
                 false => digit(before).max(1),
             };
-            for _ in (known..digit(sum)).filter(|_| push_time(number) <= SOURCES_END) {
+            for _ in (known..digit(sum)).filter(|_| push_time(number) <= sources_end) {
                 let item = Item {
                     key: DELTAS,
                     number,

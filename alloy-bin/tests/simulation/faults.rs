@@ -2,12 +2,16 @@
 
 use rand::RngExt as _;
 
+use crate::promise::history::Ms;
+use crate::promise::run::LOOK_MS;
 use crate::promise::schedule::{Fault, Kind, ROLLOUTS};
 use crate::wire::{Packet, PacketKind, Step};
 use crate::world::{Event, Host, World};
 
 const SIGHUP: i32 = 1;
 const SIGTERM: i32 = 15;
+/// The time in a rolling restart from the signal to a member until its successor may start.
+const RESTART_MS: Ms = 1000;
 
 impl World {
     pub(crate) fn begin(&mut self, fault: Fault) {
@@ -17,10 +21,18 @@ impl World {
         self.trace(format_args!("BEGIN {:?} of {hosts:?}", fault.kind));
         // A member that is hit cannot be asked any more.
         self.note_hit(fault, &hosts);
+        if fault.kind == Kind::OldDns {
+            self.cached_addresses = self.addresses_in_dns();
+        }
         self.faults.push((fault, hosts.clone()));
         match fault.kind {
             kind if ROLLOUTS.contains(&kind) => self.roll_out(fault),
             Kind::Rotation => self.rotate_files(fault.choice),
+            Kind::RollingRestart | Kind::RollingReplacement => {
+                let hosts = self.running();
+                let lasts = fault.lasts / hosts.len() as Ms;
+                self.roll(Fault { lasts, ..fault }, hosts);
+            }
             Kind::KillAll => hosts.iter().for_each(|host| self.kill(*host)),
             _ => {
                 if let Some(host) = hosts.first_mut() {
@@ -81,6 +93,29 @@ impl World {
         }
     }
 
+    /// Restarts or replaces the first of these members as soon as all are ready, as Kubernetes does. The next one follows
+    /// after the time that `turn` lasts.
+    pub(crate) fn roll(&mut self, turn: Fault, mut hosts: Vec<Host>) {
+        let running = self.running();
+        let choice = running.iter().position(|host| *host == hosts[0]);
+        let Some(choice) = choice.filter(|_| self.are_all_ready()) else {
+            return self.after(LOOK_MS, Event::Roll(turn, hosts));
+        };
+        self.begin(Fault {
+            at: self.now,
+            lasts: RESTART_MS,
+            kind: match turn.kind {
+                Kind::RollingRestart => Kind::Restart,
+                _ => Kind::Replacement,
+            },
+            choice: choice as u64,
+        });
+        hosts.remove(0);
+        if !hosts.is_empty() {
+            self.after(turn.lasts.max(RESTART_MS), Event::Roll(turn, hosts));
+        }
+    }
+
     pub(crate) fn configure(&mut self, host: Host) {
         self.machines[host].configure(&self.configuration, self.now);
         self.signal(host, SIGHUP);
@@ -107,6 +142,11 @@ impl World {
             }
         }
         hosts
+    }
+
+    fn are_all_ready(&self) -> bool {
+        let mut members = self.machines.iter().flat_map(|machine| &machine.member);
+        members.all(|member| member.is_ready && member.is_running())
     }
 
     /// Returns `None` if too few members run.
@@ -140,10 +180,11 @@ impl World {
                 self.cut_power(host);
                 return self.add_machine(Some(host));
             }
-            Kind::Restart => self.leave(host, host, fault),
+            Kind::Restart => self.leave(host, host, fault.end()),
+            Kind::Leave => self.leave(host, host, Ms::MAX),
             Kind::Replacement => {
                 let successor = self.add_machine(None);
-                self.leave(host, successor, fault);
+                self.leave(host, successor, fault.end());
             }
             Kind::Stall => self.machines[host].member.as_mut().unwrap().is_stalled = true,
             Kind::WrongClock => self.machines[host].clock_offset_ms = fault.clock_offset_ms(),
@@ -173,9 +214,10 @@ impl World {
         self.drop_flights(host);
     }
 
-    fn leave(&mut self, host: Host, successor: Host, fault: Fault) {
+    /// Stops a member. Its successor starts after its exit, and not before `start`.
+    fn leave(&mut self, host: Host, successor: Host, start: Ms) {
         let machine = &mut self.machines[host];
-        machine.successor = Some((successor, fault.end()));
+        machine.successor = Some((successor, start));
         machine.member.as_mut().unwrap().leaving_since = Some(self.now);
         self.signal(host, SIGTERM);
     }

@@ -15,7 +15,7 @@ use prost::Message as _;
 use crate::evidence::Stream;
 use crate::http::Answer;
 use crate::promise::history::{Item, KEYS, Ms, REPLAYED, ROW_MS, Step, TARGETS};
-use crate::promise::schedule::{Kind, SOURCES_END};
+use crate::promise::schedule::Kind;
 use crate::wire::{BIRTH_SHIFT_S, EPOCH_MS};
 use crate::world::{Event, Host, World, offset_ms};
 
@@ -128,10 +128,11 @@ impl World {
             let time = entry.timestamp.unwrap();
             lines.push((item, time.seconds, time.nanos));
         }
-        let is_of_dead_shard = lines
+        let has_failing_stream = lines
             .iter()
             .any(|(item, ..)| item.key == SHARED_FILES.start);
-        if is_of_dead_shard && !stream.is_mirror() && self.is_current(Kind::DeadShard) {
+        let fails = self.is_current(Kind::DeadShard) || self.is_current(Kind::FailingStream);
+        if has_failing_stream && !stream.is_mirror() && fails {
             return Answer::text(500, "internal error");
         }
         for (item, seconds, nanos) in lines {
@@ -169,7 +170,7 @@ impl World {
     }
 
     fn note_line(&mut self, stream: Stream, item: Item, by: usize) {
-        if self.now <= SOURCES_END {
+        if self.now <= self.evidence.sources_end() {
             self.evidence
                 .run(stream)
                 .history

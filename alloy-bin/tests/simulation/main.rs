@@ -11,6 +11,7 @@
 //! | `targets.rs`, `store.rs`, `files.rs`, `clients.rs` | the sources and the endpoints |
 //! | `evidence.rs`, `observer.rs` | the items of a run, and the work that each fault has hit |
 //! | `costs.rs`, `clocks.rs`, `markers.rs`, `reports.rs`, `ending.rs` | the checks that the library's simulation lacks |
+//! | `ordinary_days.rs`, `ordinary_days.txt` | the runs that have no budget |
 //! | `rollouts.rs` | the runs that check staged rollouts |
 #![cfg(all(target_os = "linux", target_env = "gnu"))]
 #![allow(clippy::unwrap_used)]
@@ -29,6 +30,7 @@ mod machine;
 mod markers;
 mod network;
 mod observer;
+mod ordinary_days;
 mod reports;
 mod rollouts;
 mod schedules;
@@ -61,10 +63,12 @@ mod wire;
 
 use std::hash::Hasher as _;
 
-use evidence::Evidence;
+use evidence::{Evidence, Stream};
+use ordinary_days::OrdinaryDays;
+use promise::budgets::Rules;
 use promise::checker::{self, Verdict};
 use promise::history::Ms;
-use promise::schedule::{END, FAULTS_END, Schedule};
+use promise::schedule::{END, FAULTS_END, SOURCES_END, Schedule};
 use promise::seeds::Simulation;
 use targets::learn_offsets;
 use world::World;
@@ -79,7 +83,7 @@ struct Agents;
 impl Simulation for Agents {
     fn verdict(&self, schedule: &Schedule) -> Verdict {
         let world = simulate(schedule);
-        let verdict = judge(&world.evidence);
+        let verdict = judge(&world.evidence, costs::rules);
         world.save_trace(schedule, &verdict);
         verdict
     }
@@ -106,6 +110,11 @@ fn the_listed_schedules_stay_within_their_budgets() {
 }
 
 #[test]
+fn an_ordinary_day_costs_nothing() {
+    OrdinaryDays.check_list(include_str!("ordinary_days.txt"));
+}
+
+#[test]
 fn a_rollout_ends_with_one_version_and_doubles_nothing() {
     rollouts::Rollouts.check_seeds(1..4, rollouts::schedule);
 }
@@ -127,6 +136,11 @@ fn a_seed_gives_the_same_run_each_time() {
 fn simulate(schedule: &Schedule) -> World {
     learn_offsets();
     let mut world = World::new(schedule);
+    if schedule.sources_end < SOURCES_END {
+        world.run_until_delivered();
+        world.finish();
+        return world;
+    }
     world.run_until(END);
     // The quiet minutes double the cost of a run.
     if schedule.seed % 7 == 6 {
@@ -140,14 +154,11 @@ fn simulate(schedule: &Schedule) -> World {
     world
 }
 
-fn judge(evidence: &Evidence) -> Verdict {
+fn judge(evidence: &Evidence, rules: fn(Stream) -> Rules) -> Verdict {
     let mut verdict = Verdict::default();
     verdict.violations.extend(evidence.findings.iter().cloned());
     for (stream, run) in &evidence.runs {
-        verdict.add(
-            &format!("{stream:?}"),
-            checker::check(run, &costs::rules(*stream)),
-        );
+        verdict.add(&format!("{stream:?}"), checker::check(run, &rules(*stream)));
     }
     markers::check(evidence, &mut verdict);
     reports::check(evidence, &mut verdict);

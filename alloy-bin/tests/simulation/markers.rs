@@ -8,7 +8,7 @@ use crate::evidence::{Evidence, Scrape, Stream};
 use crate::promise::checker::Verdict;
 use crate::promise::history::{Ms, SLOT_MS, TARGETS};
 use crate::promise::run::Run;
-use crate::promise::schedule::{FAULTS_BEGIN, Kind, SOURCES_END};
+use crate::promise::schedule::{FAULTS_BEGIN, Kind};
 use crate::promise::times::{LAST_MS, TAKEOVER_MS};
 use crate::targets::{generation, removal};
 
@@ -82,7 +82,8 @@ fn check_generations(evidence: &Evidence, key: Key, verdict: &mut Verdict) {
     for pair in scrapes.windows(2) {
         let (last, next) = (pair[0], pair[1]);
         let ended = generation(last.item);
-        if ended == generation(next.item) || !(FAULTS_BEGIN..SOURCES_END).contains(&next.step.at) {
+        let is_judged = (FAULTS_BEGIN..evidence.sources_end()).contains(&next.step.at);
+        if ended == generation(next.item) || !is_judged {
             continue;
         }
         let is_lost = !marked.contains(&ended);

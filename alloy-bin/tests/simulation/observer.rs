@@ -14,7 +14,7 @@ use crate::http::{self, Message};
 use crate::network::OBSERVER;
 use crate::promise::history::{KEYS, Ms};
 use crate::promise::run::{Adoption, Hit, Wait};
-use crate::promise::schedule::{Fault, Kind};
+use crate::promise::schedule::{END, Fault, Kind};
 use crate::promise::times::{ABSENCE_MS, DETECTION_MS, ISOLATION_MS, PAUSE_MS};
 use crate::wire::{Packet, PacketKind};
 use crate::world::{Host, World};
@@ -134,12 +134,14 @@ impl World {
         let near = hits
             .iter()
             .filter(|hit| !hit.fault.kind.is_of_endpoint() && since <= hit.fault.end() + PAUSE_MS);
+        let left = self.data_left_behind(host);
         if near.count() < 2 {
-            return self.check_last_line(host);
+            return self.evidence.findings.extend(left);
         }
+        self.evidence.excused_exits.extend(left);
         let fault = Fault {
             at: self.now,
-            lasts: end.saturating_sub(self.now),
+            lasts: end.min(END).saturating_sub(self.now),
             kind: if successor == host {
                 Kind::Kill
             } else {
@@ -212,13 +214,12 @@ impl World {
         self.evidence.reports.insert(process, losses);
     }
 
-    /// Demands that a member has left nothing on its volume. The copy of its backlog would hide that.
-    fn check_last_line(&mut self, host: Host) {
+    /// Returns a finding if a member has left data on its volume. The copy of its backlog would hide that.
+    fn data_left_behind(&self, host: Host) -> Option<String> {
         let mark = format!(" m{host}: ");
         let last = self.trace.lines().rfind(|line| line.contains(&mark));
-        if let Some(line) = last.filter(|line| !line.ends_with("msg=stopped")) {
-            self.evidence.findings.push(format!("Left: {line}"));
-        }
+        let line = last.filter(|line| !line.ends_with("msg=stopped"))?;
+        Some(format!("Left: {line}"))
     }
 
     /// Returns the time at which a machine has last adopted another member's records.

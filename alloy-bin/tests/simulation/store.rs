@@ -92,6 +92,10 @@ impl World {
         if has_dead_shard && targets.any(is_of_dead_shard) {
             return Answer::text(500, "internal error");
         }
+        let has_failing_series = stream == Stream::Samples && self.is_current(Kind::FailingStream);
+        if has_failing_series && samples.iter().any(is_of_failing_series) {
+            return Answer::text(500, "internal error");
+        }
         let store = match stream {
             Stream::Mirror => &mut self.mirror,
             _ => &mut self.store,
@@ -124,6 +128,10 @@ impl World {
 
 fn is_of_dead_shard(target: Key) -> bool {
     target % 6 == 1
+}
+
+fn is_of_failing_series(sample: &Sample) -> bool {
+    sample.series.name == "answer" && sample.series.target == Some(1)
 }
 
 fn decode(body: &[u8]) -> Vec<Sample> {

@@ -114,7 +114,8 @@ impl World {
         }
     }
 
-    /// Returns true if the agent may discard this page. Its WAL refuses data until it has tried a full disk again. After a
+    /// Returns true if the agent may discard this page. Its WAL refuses data until it has tried a full disk again, and
+    /// accepts none while the disk hangs. After a
     /// time without contact, it leaves a slot to the other members if it has not just scraped the target, or was cut off from it.
     fn may_discard(&self, host: Host, step: Step, item: Item) -> bool {
         let earlier = self.evidence.scrapes.iter().rev();
@@ -125,7 +126,7 @@ impl World {
         current.any(|hit| {
             let is_hit = hit.hosts.contains(&host);
             match hit.fault.kind {
-                Kind::FullDisk => is_hit,
+                Kind::FullDisk | Kind::HangingDisk => is_hit,
                 Kind::CutOff if is_hit && self.now >= hit.fault.end() => true,
                 kind => kind.is_partition() && is_new,
             }

@@ -44,6 +44,8 @@ pub(crate) enum Event {
     Answer(Packet),
     /// A machine gets the newest configuration.
     Configure(Host),
+    /// A rolling restart goes on with the first of these machines.
+    Roll(Fault, Vec<Host>),
     WriteLine(Key),
     Push(Push),
     /// A client gives up the call from this port.
@@ -56,6 +58,8 @@ pub(crate) struct World {
     /// The current faults, with their machines.
     pub(crate) faults: Vec<(Fault, Vec<Host>)>,
     pub(crate) configuration: Configuration,
+    /// The answer that DNS repeats while it is outdated.
+    pub(crate) cached_addresses: Vec<Ipv4Addr>,
     pub(crate) random: StdRng,
     pub(crate) flights: BTreeMap<Direction, Flight>,
     /// The bytes of incomplete requests to the servers.
@@ -97,6 +101,7 @@ impl World {
             machines: Vec::new(),
             faults: Vec::new(),
             configuration: Configuration::new(workload),
+            cached_addresses: Vec::new(),
             random: StdRng::seed_from_u64(schedule.seed),
             flights: BTreeMap::new(),
             requests: BTreeMap::new(),
@@ -106,7 +111,7 @@ impl World {
             store: Store::default(),
             mirror: Store::default(),
             files: Files::new(folder.path()),
-            evidence: Evidence::new(workload, schedule.markers()),
+            evidence: Evidence::new(workload, schedule),
             digest: DefaultHasher::new(),
             trace: String::new(),
             events: BTreeMap::new(),
@@ -123,6 +128,10 @@ impl World {
         match workload {
             Workload::Files | Workload::MirroredFiles => world.start_files(),
             Workload::Pushes => world.start_clients(),
+            Workload::FilesAndPushes => {
+                world.start_files();
+                world.start_clients();
+            }
             Workload::OnlyScrapes | Workload::Mirror => {}
         }
         for fault in &schedule.faults {
@@ -227,19 +236,35 @@ impl World {
     }
 
     pub(crate) fn next_step(&self, host: Host) -> Step {
-        let running = self
-            .machines
-            .iter()
-            .filter(|machine| machine.member.is_some());
         let is_slow = self.has_fault(host, &[Kind::SlowDisk]);
         Step {
             now_ms: self.now,
             clock_offset_ms: self.machines[host].clock_offset_ms,
             sync_ms: if is_slow { SLOW_SENDER_MS } else { 0 },
             is_disk_full: self.has_fault(host, &[Kind::FullDisk]),
-            members: running.map(|machine| machine.address).collect(),
+            is_disk_hanging: self.has_fault(host, &[Kind::HangingDisk]),
+            members: self.addresses_in_dns(),
             ..Step::default()
         }
+    }
+
+    /// Returns the addresses to which the join address leads.
+    pub(crate) fn addresses_in_dns(&self) -> Vec<Ipv4Addr> {
+        if self.is_current(Kind::DnsAway) {
+            return Vec::new();
+        }
+        if self.is_current(Kind::OldDns) {
+            return self.cached_addresses.clone();
+        }
+        let machines = self.machines.iter();
+        let running = machines.filter(|machine| machine.member.is_some());
+        running.map(|machine| machine.address).collect()
+    }
+
+    /// Returns true if a rolling restart has not reached all members yet.
+    pub(crate) fn is_rolling(&self) -> bool {
+        let mut events = self.events.values();
+        events.any(|event| matches!(event, Event::Roll(..)))
     }
 
     pub(crate) fn trace(&mut self, what: std::fmt::Arguments<'_>) {
@@ -268,6 +293,7 @@ impl World {
             Event::Arrival(direction) => self.handle_arrival(direction),
             Event::Answer(packet) => self.send(None, packet),
             Event::Configure(host) => self.configure(host),
+            Event::Roll(fault, hosts) => self.roll(fault, hosts),
             Event::WriteLine(key) => self.write_line(key),
             Event::Push(push) => self.push(push),
             Event::Timeout(port) => self.give_up_call(port),

@@ -9,7 +9,7 @@ use super::budgets::{Budget, Harm, Rules};
 use super::freshness::Exceptions;
 use super::history::{Item, Life, SLOT_MS, TARGETS};
 use super::run::Run;
-use super::schedule::{FAULTS_BEGIN, Kind, SOURCES_END};
+use super::schedule::{FAULTS_BEGIN, Kind};
 use super::times::TAKEOVER_MS;
 
 /// The numbers of items by their fates, each with the number that was possible or allowed.
@@ -133,7 +133,9 @@ impl Checker<'_> {
                 ),
                 false => (0, Harm::Lost),
             };
-            let last = history.marker(key).or(Item::latest(key, SOURCES_END));
+            let last = history
+                .marker(key)
+                .or(Item::latest(key, history.sources_end));
             for number in first..=last.unwrap().number {
                 let item = Item { key, number };
                 if !history.items.contains_key(&item) {
@@ -233,6 +235,12 @@ impl Verdict {
 }
 
 impl Totals {
+    /// Returns the names of the totals with their counts.
+    pub(crate) fn counts(&self) -> impl Iterator<Item = (&str, u64)> {
+        let sums = self.0.iter();
+        sums.map(|(name, (count, _))| (name.as_str(), *count))
+    }
+
     pub(crate) fn add(&mut self, name: &str, count: u64, of: u64) {
         let sums = self.0.entry(name.to_owned()).or_default();
         *sums = (sums.0 + count, sums.1 + of);

@@ -59,6 +59,8 @@ pub(crate) struct History {
     pub(crate) items: BTreeMap<Item, Life>,
     /// The end marker of each target that ends.
     pub(crate) markers: Vec<Item>,
+    /// The time of the last items that are judged.
+    pub(crate) sources_end: Ms,
     /// The number of each key's newest stored item.
     pub(crate) newest: BTreeMap<Key, u64>,
     /// The steps that have raised these numbers.

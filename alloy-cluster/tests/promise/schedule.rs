@@ -10,7 +10,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::history::{Item, Ms, SLOT_MS, TARGETS};
 use super::run::Host;
-use super::times::PAUSE_MS;
+use super::times::{PAUSE_MS, TAKEOVER_MS};
 
 /// The time of the first fault, the end of the last one, the end of the sources, and the end of the simulation.
 /// After a restart of all, the members may wait a minute for saved states, and then have to catch up.
@@ -40,6 +40,8 @@ pub(crate) enum Kind {
     FlakyEndpoint,
     /// The endpoint fails the requests that have one of some series or streams. Only whole agents get this fault.
     DeadShard,
+    /// The endpoint fails the requests that have one series or one stream. Only listed schedules of whole agents have this fault.
+    FailingStream,
     /// The endpoint stores some requests without an answer.
     LostAnswers,
     /// A member is killed, and starts again with its disk at the end of the fault.
@@ -86,6 +88,10 @@ pub(crate) enum Kind {
     SlowSender,
     /// The discovery of one member lists no targets. Only whole agents get this fault, and those below.
     Unlisted,
+    /// A member leaves, and stays away.
+    Leave,
+    /// The writes and syncs of a member return only at the end of the fault.
+    HangingDisk,
     /// Discovery fails for all members.
     DiscoveryAway,
     /// The page of one target has a series that the endpoint refuses.
@@ -100,7 +106,26 @@ pub(crate) enum Kind {
     NewName,
     /// A rollout brings a rule that drops all samples.
     BadRollout,
+    /// The join address has no answer in DNS.
+    DnsAway,
+    /// DNS repeats the answer that the join address had at the beginning of the fault.
+    OldDns,
+    /// The members restart in turn, spread over the fault. Each waits until all others are ready.
+    RollingRestart,
+    /// The same, but each member is replaced by one with a new name, a new address and an empty volume.
+    RollingReplacement,
 }
+
+/// The kinds that no seed chooses.
+const LISTED_ONLY: [Kind; 7] = [
+    Kind::FailingStream,
+    Kind::Leave,
+    Kind::HangingDisk,
+    Kind::DnsAway,
+    Kind::OldDns,
+    Kind::RollingRestart,
+    Kind::RollingReplacement,
+];
 
 pub(crate) const ROLLOUTS: [Kind; 4] = [
     Kind::Rollout,
@@ -166,6 +191,8 @@ pub(crate) struct Schedule {
     pub(crate) has_copies: bool,
     /// The time after which a request with records fails if it does not reach the endpoint.
     pub(crate) timeout_ms: Ms,
+    /// The time of the last items that are judged. A listed schedule of whole agents can end before `SOURCES_END`.
+    pub(crate) sources_end: Ms,
     pub(crate) faults: Vec<Fault>,
 }
 
@@ -245,7 +272,8 @@ impl Fault {
             .chain(ENDPOINT_FAULTS)
             .chain([Kind::DeadShard, Kind::Unlisted])
             .chain(CHANGES)
-            .chain(ROLLOUTS);
+            .chain(ROLLOUTS)
+            .chain(LISTED_ONLY);
         let at = at.parse().ok()?;
         Some(Fault {
             at,
@@ -309,6 +337,7 @@ impl Schedule {
             members,
             has_copies: true,
             timeout_ms: ANSWER_MS,
+            sources_end: SOURCES_END,
             faults,
         }
     }
@@ -331,9 +360,10 @@ impl Schedule {
     /// Returns the end markers of the three targets that end during the faults.
     pub(crate) fn markers(&self) -> Vec<Item> {
         let mut random = StdRng::seed_from_u64(!self.seed);
+        let end = FAULTS_END.min(self.sources_end - TAKEOVER_MS);
         let mut markers = Vec::new();
         for key in TARGETS - 3..TARGETS {
-            let number = random.random_range(FAULTS_BEGIN..FAULTS_END) / SLOT_MS;
+            let number = random.random_range(FAULTS_BEGIN..end) / SLOT_MS;
             markers.push(Item { key, number });
         }
         markers
@@ -342,12 +372,17 @@ impl Schedule {
     /// Reads a schedule as it is printed. Lines that begin with `#` are comments.
     pub(crate) fn parse(text: &str) -> Option<Schedule> {
         let mut lines = text.trim().lines().filter(|line| !line.starts_with('#'));
-        let (seed, members) = lines.next()?.strip_prefix("seed ")?.split_once(", ")?;
+        let (seed, rest) = lines.next()?.strip_prefix("seed ")?.split_once(", ")?;
+        let (members, sources_end) = match rest.split_once(", until ") {
+            Some((members, end)) => (members, end.strip_suffix(" ms")?.parse().ok()?),
+            None => (rest, SOURCES_END),
+        };
         Some(Schedule {
             seed: seed.parse().ok()?,
             members: members.strip_suffix(" members")?.parse().ok()?,
             has_copies: true,
             timeout_ms: ANSWER_MS,
+            sources_end,
             faults: lines.map(Fault::parse).collect::<Option<_>>()?,
         })
     }
@@ -367,7 +402,11 @@ impl Schedule {
 
 impl fmt::Display for Schedule {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(formatter, "seed {}, {} members", self.seed, self.members)?;
+        write!(formatter, "seed {}, {} members", self.seed, self.members)?;
+        if self.sources_end != SOURCES_END {
+            write!(formatter, ", until {} ms", self.sources_end)?;
+        }
+        writeln!(formatter)?;
         for fault in &self.faults {
             let Fault {
                 at, kind, choice, ..

@@ -16,7 +16,7 @@ use super::history::{Item, Ms, Process, ROW_MS, SLOT_MS, Step, TARGETS};
 use super::jobs::NewJobs;
 use super::member::{Channel, Member, Time};
 use super::run::{Host, LOOK_MS, Run, SLOW_ANSWER_MS, SLOW_SENDER_MS};
-use super::schedule::{ANSWER_MS, END, Fault, Kind, Schedule};
+use super::schedule::{ANSWER_MS, END, Fault, Kind, SOURCES_END, Schedule};
 
 pub(crate) struct Machine {
     pub(crate) name: NodeName,
@@ -114,6 +114,10 @@ impl World {
     }
 
     fn new(schedule: &Schedule, new_jobs: NewJobs) -> World {
+        assert_eq!(
+            schedule.sources_end, SOURCES_END,
+            "only schedules of whole agents can end early"
+        );
         let mut options = DeliveryOptions::default();
         options.copies = schedule.has_copies;
         let mut world = World {
@@ -140,6 +144,7 @@ impl World {
         }
         world.after(0, Event::Look);
         world.run.history.markers = schedule.markers();
+        world.run.history.sources_end = SOURCES_END;
         for fault in &schedule.faults {
             world.after(fault.at, Event::Begin(*fault));
         }

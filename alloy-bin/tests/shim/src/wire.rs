@@ -44,6 +44,8 @@ pub(crate) struct Step {
     /// The time that each sync takes.
     pub(crate) sync_ms: u64,
     pub(crate) is_disk_full: bool,
+    /// True if writes and syncs do not return.
+    pub(crate) is_disk_hanging: bool,
     /// True if the process takes back its unsynced writes and ends.
     pub(crate) loses_power: bool,
     /// The number of a signal that the process gets, or zero.
@@ -83,6 +85,7 @@ impl Step {
         message.put_i64(self.clock_offset_ms);
         message.put_u64(self.sync_ms);
         message.put_u8(self.is_disk_full.into());
+        message.put_u8(self.is_disk_hanging.into());
         message.put_u8(self.loses_power.into());
         message.put_i32(self.signal);
         message.put_u8(self.members.len() as u8);
@@ -100,6 +103,7 @@ impl Step {
             clock_offset_ms: rest.get_i64(),
             sync_ms: rest.get_u64(),
             is_disk_full: rest.get_u8() == 1,
+            is_disk_hanging: rest.get_u8() == 1,
             loses_power: rest.get_u8() == 1,
             signal: rest.get_i32(),
             members: (0..rest.get_u8()).map(|_| rest.get_u32().into()).collect(),

@@ -1,4 +1,4 @@
-//! Reads, writes, syncs and the times of files. The files are real; a full or slow disk is simulated.
+//! Reads, writes, syncs and the times of files. The files are real; a full, slow or hanging disk is simulated.
 
 use std::ffi::{CStr, CString, c_char, c_int, c_uint};
 
@@ -87,6 +87,7 @@ fn admit_write(fd: c_int, offset: Option<u64>, bytes: usize) -> bool {
     let Some(facts) = kernel::file_facts(fd) else {
         return true;
     };
+    wait_while_hanging();
     let mut process = process();
     let offset = offset.unwrap_or_else(|| kernel::write_offset(fd, facts));
     if process.is_disk_full && (offset + bytes as u64 > facts.bytes || offset > 0 && is_segment(fd))
@@ -95,6 +96,12 @@ fn admit_write(fd: c_int, offset: Option<u64>, bytes: usize) -> bool {
     }
     process.unsynced.note_write(fd, facts, offset, bytes);
     true
+}
+
+fn wait_while_hanging() {
+    while process().is_disk_hanging {
+        wait(Wait::Deadline, Some(clock::now() + 100 * MS));
+    }
 }
 
 fn is_segment(fd: c_int) -> bool {
@@ -112,6 +119,7 @@ extern "C" fn fdatasync(fd: c_int) -> c_int {
 #[unsafe(no_mangle)]
 extern "C" fn fsync(fd: c_int) -> c_int {
     let began = clock::now();
+    wait_while_hanging();
     while clock::now() < began + process().sync_ms * MS {
         wait(Wait::Deadline, Some(clock::now() + 100 * MS));
     }
