@@ -12,6 +12,7 @@
 //! | `evidence.rs`, `observer.rs` | the items of a run, and the work that each fault has hit |
 //! | `costs.rs`, `clocks.rs`, `markers.rs`, `reports.rs`, `ending.rs` | the checks that the library's simulation lacks |
 //! | `ordinary_days.rs`, `ordinary_days.txt` | the runs that have no budget |
+//! | `partial_outages.rs`, `partial_outages.txt` | the runs that are compared with a total outage |
 //! | `rollouts.rs` | the runs that check staged rollouts |
 #![cfg(all(target_os = "linux", target_env = "gnu"))]
 #![allow(clippy::unwrap_used)]
@@ -31,6 +32,7 @@ mod markers;
 mod network;
 mod observer;
 mod ordinary_days;
+mod partial_outages;
 mod reports;
 mod rollouts;
 mod schedules;
@@ -65,6 +67,7 @@ use std::hash::Hasher as _;
 
 use evidence::{Evidence, Stream};
 use ordinary_days::OrdinaryDays;
+use partial_outages::PartialOutages;
 use promise::budgets::Rules;
 use promise::checker::{self, Verdict};
 use promise::history::Ms;
@@ -112,6 +115,11 @@ fn the_listed_schedules_stay_within_their_budgets() {
 #[test]
 fn an_ordinary_day_costs_nothing() {
     OrdinaryDays.check_list(include_str!("ordinary_days.txt"));
+}
+
+#[test]
+fn a_partial_outage_loses_no_more_than_a_total_one() {
+    PartialOutages::default().check_list(include_str!("partial_outages.txt"));
 }
 
 #[test]
