@@ -137,6 +137,17 @@ impl Hit {
         })
     }
 
+    /// Returns true if one member dies, and no other fault of a member is near. The others notice that within an interval,
+    /// and make up for the slot that has passed.
+    fn is_single_death(&self, run: &Run) -> bool {
+        use Kind::{Damage, Kill, LostDisk, LostNode, PowerFailure, Stall};
+        let dies = matches!(
+            self.fault.kind,
+            Kill | PowerFailure | Damage | LostDisk | LostNode | Stall
+        );
+        dies && !self.overlaps(run)
+    }
+
     /// Returns true if another fault of a member comes before the cluster has recovered from this one, or the reverse.
     pub(crate) fn overlaps(&self, run: &Run) -> bool {
         let mut others = run.hits.iter().map(|other| other.fault);
@@ -232,7 +243,7 @@ pub(crate) fn waiting(run: &Run) -> Vec<Item> {
 fn of_fault(hit: &Hit, run: &Run) -> Vec<Budget> {
     let (at, end) = (hit.fault.at, hit.fault.end());
     let mut budgets = Vec::new();
-    if let Some(until) = interruption(hit, run) {
+    if let Some(until) = interruption(hit, run).filter(|_| !hit.is_single_death(run)) {
         let cause = hit.interruption(run);
         let from = *cause.window("scrapes", Harm::Missed).start();
         let slots = due(hit.keys.clone(), from..=until);
