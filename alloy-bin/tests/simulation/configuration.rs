@@ -33,6 +33,7 @@ pub(crate) struct Configuration {
     release: u64,
     scrape_label: String,
     drops_all: bool,
+    queue_config: &'static str,
 }
 
 impl Workload {
@@ -56,6 +57,7 @@ impl Configuration {
             release: 0,
             scrape_label: "all".to_owned(),
             drops_all: false,
+            queue_config: "",
         }
     }
 
@@ -67,6 +69,11 @@ impl Configuration {
             // No page reaches this limit.
             _ => self.sample_limit += 1,
         }
+    }
+
+    pub(crate) fn lengthen_batch_wait(&mut self) {
+        self.queue_config =
+            r#"; queue_config { batch_send_deadline = "5s"; max_samples_per_send = 1 }"#;
     }
 
     /// Returns the SHA-256 of the file.
@@ -81,6 +88,7 @@ impl Configuration {
             sample_limit,
             release,
             scrape_label,
+            queue_config,
             ..
         } = self;
         let dropped = if self.drops_all { ".*" } else { "nothing" };
@@ -99,7 +107,7 @@ prometheus.scrape "{scrape_label}" {{
 prometheus.relabel "trim" {{
   forward_to = [prometheus.remote_write.store.receiver{mirror}]; rule {{ source_labels = ["__name__"]; regex = "{dropped}"; action = "drop" }}
 }}
-prometheus.remote_write "store" {{ endpoint {{ url = "http://{ENDPOINTS}/samples" }}; wal {{ segment_bytes = "1MiB" }} }}
+prometheus.remote_write "store" {{ endpoint {{ url = "http://{ENDPOINTS}/samples"{queue_config} }}; wal {{ segment_bytes = "1MiB" }} }}
 "#
         );
         (scraping + &self.other_pipelines()).replace("; ", "\n")

@@ -27,6 +27,7 @@ impl World {
         self.faults.push((fault, hosts.clone()));
         match fault.kind {
             kind if ROLLOUTS.contains(&kind) => self.roll_out(fault),
+            Kind::LongBatchWait => self.configuration.lengthen_batch_wait(),
             Kind::Rotation => self.rotate_files(fault.choice),
             Kind::RollingRestart | Kind::RollingReplacement => {
                 let hosts = self.running();

@@ -114,10 +114,12 @@ pub(crate) enum Kind {
     RollingRestart,
     /// The same, but each member is replaced by one with a new name, a new address and an empty volume.
     RollingReplacement,
+    /// Members that start from now on have a `batch_send_deadline` of 5 s, and requests that fill up at once, as on a busy agent.
+    LongBatchWait,
 }
 
 /// The kinds that no seed chooses.
-const LISTED_ONLY: [Kind; 7] = [
+const LISTED_ONLY: [Kind; 8] = [
     Kind::FailingStream,
     Kind::Leave,
     Kind::HangingDisk,
@@ -125,6 +127,7 @@ const LISTED_ONLY: [Kind; 7] = [
     Kind::OldDns,
     Kind::RollingRestart,
     Kind::RollingReplacement,
+    Kind::LongBatchWait,
 ];
 
 pub(crate) const ROLLOUTS: [Kind; 4] = [
