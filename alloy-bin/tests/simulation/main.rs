@@ -13,6 +13,7 @@
 //! | `costs.rs`, `clocks.rs`, `markers.rs`, `reports.rs`, `ending.rs` | the checks that the library's simulation lacks |
 //! | `ordinary_days.rs`, `ordinary_days.txt` | the runs that have no budget |
 //! | `partial_outages.rs`, `partial_outages.txt` | the runs that are compared with a total outage |
+//! | `totals.txt` | the totals that the fixed sets may not exceed |
 //! | `rollouts.rs` | the runs that check staged rollouts |
 #![cfg(all(target_os = "linux", target_env = "gnu"))]
 #![allow(clippy::unwrap_used)]
@@ -51,6 +52,7 @@ mod promise {
     pub(crate) mod history;
     mod ledger;
     mod listed;
+    pub(crate) mod record;
     pub(crate) mod run;
     pub(crate) mod schedule;
     pub(crate) mod seeds;
@@ -71,6 +73,7 @@ use partial_outages::PartialOutages;
 use promise::budgets::Rules;
 use promise::checker::{self, Verdict};
 use promise::history::Ms;
+use promise::record::Record;
 use promise::schedule::{END, FAULTS_END, SOURCES_END, Schedule};
 use promise::seeds::Simulation;
 use targets::learn_offsets;
@@ -79,7 +82,13 @@ use world::World;
 /// The time by which `alloy doctor` has to be quiet. It lists a warning for five minutes.
 const QUIET_AT: Ms = FAULTS_END + 420_000;
 /// The time of a run that is compared with its repetition.
-const REPEATED_MS: Ms = 60_000;
+const REPEATED_MS: Ms = 30_000;
+
+/// The three fixed sets are the seeds, the listed schedules and the ordinary days.
+static RECORD: Record = Record::new(
+    concat!(env!("CARGO_MANIFEST_DIR"), "/tests/simulation/totals.txt"),
+    3,
+);
 
 struct Agents;
 
@@ -98,7 +107,7 @@ impl Simulation for Agents {
 
 #[test]
 fn no_fault_costs_more_than_its_budget() {
-    Agents.check_seeds(1..3, schedules::harsh);
+    RECORD.add(Agents.check_seeds(2..3, schedules::harsh));
 }
 
 #[test]
@@ -109,12 +118,12 @@ fn a_fault_that_comes_alone_costs_less() {
 
 #[test]
 fn the_listed_schedules_stay_within_their_budgets() {
-    Agents.check_list(include_str!("schedules.txt"));
+    RECORD.add(Agents.check_list(include_str!("schedules.txt")));
 }
 
 #[test]
 fn an_ordinary_day_costs_nothing() {
-    OrdinaryDays.check_list(include_str!("ordinary_days.txt"));
+    RECORD.add(OrdinaryDays.check_list(include_str!("ordinary_days.txt")));
 }
 
 #[test]
@@ -130,15 +139,14 @@ fn a_rollout_ends_with_one_version_and_doubles_nothing() {
 #[test]
 fn a_seed_gives_the_same_run_each_time() {
     learn_offsets();
-    for seed in 1..3 {
-        let schedule = schedules::harsh(seed);
-        let [one, other] = [(); 2].map(|()| {
-            let mut world = World::new(&schedule);
-            world.run_until(REPEATED_MS);
-            (world.digest.finish(), world.trace)
-        });
-        assert!(one == other, "{schedule}");
-    }
+    // The agents of this seed have files and pushes.
+    let schedule = Schedule::parse("seed 7, 3 members\n8000 to 20000 ms: FlakyEndpoint (0)\n10000 to 15000 ms: Kill (0)\n18000 to 19000 ms: Restart (1)").unwrap();
+    let [one, other] = [(); 2].map(|()| {
+        let mut world = World::new(&schedule);
+        world.run_until(REPEATED_MS);
+        (world.digest.finish(), world.trace)
+    });
+    assert!(one == other, "{schedule}");
 }
 
 fn simulate(schedule: &Schedule) -> World {

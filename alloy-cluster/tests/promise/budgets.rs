@@ -49,7 +49,7 @@ pub(crate) enum Harm {
 /// The items that may come to harm once. An item can be listed several times.
 #[derive(Debug, Clone)]
 pub(crate) struct Budget {
-    cause: Cause,
+    pub(crate) cause: Cause,
     pub(crate) harm: Harm,
     pub(crate) items: Vec<Item>,
     /// The most of these items that are harmed.

@@ -14,7 +14,11 @@ use super::times::TAKEOVER_MS;
 
 /// The numbers of items by their fates, each with the number that was possible or allowed.
 #[derive(Debug, Default)]
-pub(crate) struct Totals(BTreeMap<String, (u64, u64)>);
+pub(crate) struct Totals {
+    sums: BTreeMap<String, (u64, u64)>,
+    /// The rows of `budgets.md` that have paid for an item.
+    pub(crate) rows: BTreeSet<String>,
+}
 
 /// The result of a check.
 #[derive(Debug, Default)]
@@ -25,6 +29,7 @@ pub(crate) struct Verdict {
 
 struct Checker<'a> {
     run: &'a Run,
+    rules: &'a Rules,
     budgets: Vec<Budget>,
     verdict: Verdict,
 }
@@ -33,6 +38,7 @@ pub(crate) fn check(run: &Run, rules: &Rules) -> Verdict {
     let history = &run.history;
     let mut checker = Checker {
         run,
+        rules,
         budgets: granted(run, rules),
         verdict: Verdict::default(),
     };
@@ -167,6 +173,9 @@ impl Checker<'_> {
             if let Some(index) = budget.items.iter().position(|other| *other == item) {
                 budget.items.swap_remove(index);
                 budget.count -= 1;
+                let (event, data) = (budget.cause.event, (self.rules.data)(item));
+                let row = format!("{event} | {data} | {harm:?}");
+                self.verdict.totals.rows.insert(row);
                 self.verdict.totals.add(&format!("{harm:?}"), 1, 0);
                 return true;
             }
@@ -225,9 +234,10 @@ impl Verdict {
     /// Adds the verdict on one kind of items.
     #[allow(dead_code, reason = "the simulation of whole agents has several kinds")]
     pub(crate) fn add(&mut self, kind: &str, part: Verdict) {
-        for (name, (count, of)) in part.totals.0 {
+        for (name, (count, of)) in part.totals.sums {
             self.totals.add(&format!("{kind} {name}"), count, of);
         }
+        self.totals.rows.extend(part.totals.rows);
         for violation in part.violations {
             self.violations.push(format!("{kind} {violation}"));
         }
@@ -237,27 +247,28 @@ impl Verdict {
 impl Totals {
     /// Returns the names of the totals with their counts.
     pub(crate) fn counts(&self) -> impl Iterator<Item = (&str, u64)> {
-        let sums = self.0.iter();
+        let sums = self.sums.iter();
         sums.map(|(name, (count, _))| (name.as_str(), *count))
     }
 
     pub(crate) fn add(&mut self, name: &str, count: u64, of: u64) {
-        let sums = self.0.entry(name.to_owned()).or_default();
+        let sums = self.sums.entry(name.to_owned()).or_default();
         *sums = (sums.0 + count, sums.1 + of);
     }
 }
 
 impl AddAssign for Totals {
     fn add_assign(&mut self, other: Totals) {
-        for (name, (count, of)) in other.0 {
+        for (name, (count, of)) in other.sums {
             self.add(&name, count, of);
         }
+        self.rows.extend(other.rows);
     }
 }
 
 impl fmt::Display for Totals {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (name, (count, of)) in &self.0 {
+        for (name, (count, of)) in &self.sums {
             write!(formatter, " {name} {count} of {of};")?;
         }
         Ok(())

@@ -9,6 +9,7 @@
 //! | `jobs.rs`, `sources.rs` | the program on top of the library |
 //! | `seeds.rs`, `suite.rs` | runs seeds and listed schedules, and prints those that fail |
 //! | `listed.rs` | the mark of a schedule that is expected to fail |
+//! | `record.rs`, `totals.txt` | the totals that the fixed sets may not exceed |
 //! | `history.rs` | the sources and the receiver |
 //! | `ledger.rs` | a sink that stores each row exactly once |
 //! | `announcements.rs` | the wait of a key that moves with a backlog |
@@ -33,6 +34,7 @@ mod ledger;
 mod listed;
 mod member;
 mod observer;
+mod record;
 mod run;
 mod schedule;
 mod seeds;
@@ -46,8 +48,10 @@ use std::ops::Range;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
+use checker::Totals;
 use history::{Item, SLOT_MS};
 use listed::Listed;
+use record::Record;
 use run::Run;
 use schedule::{FAULTS_BEGIN, Kind, Schedule};
 use seeds::Simulation as _;
@@ -63,19 +67,25 @@ const SUITE: Suite = Suite {
     rules: budgets::RULES,
 };
 
+/// The three fixed sets are the seeds, the spaced seeds and the listed schedules.
+static RECORD: Record = Record::new(
+    concat!(env!("CARGO_MANIFEST_DIR"), "/tests/promise/totals.txt"),
+    3,
+);
+
 #[test]
 fn no_fault_costs_more_than_its_budget() {
-    SUITE.check_seeds(SEEDS, Schedule::random);
+    RECORD.add(SUITE.check_seeds(SEEDS, Schedule::random));
 }
 
 #[test]
 fn a_fault_that_comes_alone_costs_less() {
-    SUITE.check_seeds(100..120, Schedule::spaced);
+    RECORD.add(SUITE.check_seeds(100..120, Schedule::spaced));
 }
 
 #[test]
 fn the_listed_schedules_stay_within_their_budgets() {
-    SUITE.check_list(include_str!("schedules.txt"));
+    RECORD.add(SUITE.check_list(include_str!("schedules.txt")));
 }
 
 #[test]
@@ -119,6 +129,23 @@ fn a_marked_schedule_has_to_fail_with_the_violations_that_its_mark_names() {
 }
 
 #[test]
+fn a_total_may_not_rise_by_a_quarter() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("totals.txt");
+    std::fs::write(&path, "lost: 100\nmissed: 0\ndoubled: 0\nlate: 0\n").unwrap();
+    let record = Record::new(path.display().to_string().leak(), 2);
+    let passes = |name: &str, count: u64| {
+        let mut sets = [Totals::default(), Totals::default()];
+        sets[0].add("Lost", 100, 0);
+        sets[1].add(name, count, 0);
+        std::panic::catch_unwind(|| record.compare(&sets)).is_ok()
+    };
+    assert!(passes("Spans Lost", 24));
+    assert!(!passes("Spans Lost", 25));
+    assert!(!passes("Missed", 1));
+}
+
+#[test]
 fn a_seed_gives_the_same_run_each_time() {
     for seed in 0..3 {
         let schedule = Schedule::random(seed);
@@ -142,19 +169,19 @@ fn the_checker_finds_one_lost_doubled_or_late_item() {
     };
     let delay: fn(&mut Run, Item) =
         |run, item| run.history.advances.get_mut(&item).unwrap().at += 3 * SLOT_MS;
+    let violations = |run: &Run| SUITE.check(run).violations.len();
+    let before: Vec<usize> = runs.iter().map(violations).collect();
     let mut random = StdRng::seed_from_u64(1);
     for (name, harm) in [("lost", lose), ("doubled", double), ("late", delay)] {
         let mut found = 0;
-        for run in runs.iter().cycle().take(200) {
+        for (run, before) in runs.iter().zip(&before).cycle().take(200) {
             let items = run.history.items.iter().filter(|(item, life)| {
                 !life.stored.is_empty() && (name != "late" || has_to_be_fresh(run, **item))
             });
             let items: Vec<Item> = items.map(|(item, _)| *item).collect();
             let mut harmed = run.clone();
             harm(&mut harmed, items[random.random_range(0..items.len())]);
-            found += usize::from(
-                SUITE.check(&harmed).violations.len() > SUITE.check(run).violations.len(),
-            );
+            found += usize::from(violations(&harmed) > *before);
         }
         println!("{name}: {found} of 200 are found");
         assert!(found >= 190, "{name}: only {found} of 200 are found");

@@ -21,8 +21,8 @@ pub(crate) trait Simulation {
         self.verdict(schedule).violations
     }
 
-    /// Panics if one of the seeds has a violation. `PROMISE_SEEDS` takes their place.
-    fn check_seeds(&self, usual: Range<u64>, schedule_of: fn(u64) -> Schedule) {
+    /// Panics if one of the seeds has a violation. `PROMISE_SEEDS` takes their place. Returns the totals of all.
+    fn check_seeds(&self, usual: Range<u64>, schedule_of: fn(u64) -> Schedule) -> Totals {
         let seeds = seeds(usual);
         let mut totals = Totals::default();
         let mut failed = Vec::new();
@@ -45,15 +45,19 @@ pub(crate) trait Simulation {
             self.print_failure(&schedule, &self.violations(&schedule));
         }
         println!("{} seeds: {totals}", seeds.len());
+        print_rows(&totals);
         assert!(failed.is_empty(), "these seeds fail: {failed:?}");
+        totals
     }
 
-    /// Panics if a listed schedule has a violation without a mark, or lacks one that its mark names. The file in `PROMISE_SCHEDULES` takes their place.
-    fn check_list(&self, usual: &str) {
+    /// Panics if a listed schedule has a violation without a mark, or lacks one that its mark names. The file in `PROMISE_SCHEDULES` takes
+    /// their place. Returns the totals of the schedules without a mark.
+    fn check_list(&self, usual: &str) -> Totals {
         let list = match std::env::var_os("PROMISE_SCHEDULES") {
             Some(path) => std::fs::read_to_string(path).expect("PROMISE_SCHEDULES names a file"),
             None => usual.to_owned(),
         };
+        let mut totals = Totals::default();
         let mut failures = 0;
         for listed in Listed::parse_all(&list) {
             let verdict = self.verdict(&listed.schedule);
@@ -64,9 +68,13 @@ pub(crate) trait Simulation {
                 failures += 1;
             } else if listed.is_marked() {
                 println!("As expected, {}", describe(&verdict.violations));
+            } else {
+                totals += verdict.totals;
             }
         }
+        print_rows(&totals);
         assert_eq!(failures, 0, "the schedules above fail");
+        totals
     }
 
     fn print_failure(&self, schedule: &Schedule, violations: &[String]) {
@@ -74,6 +82,12 @@ pub(crate) trait Simulation {
             self.trace(schedule);
         }
         println!("{schedule}{}", describe(violations));
+    }
+}
+
+fn print_rows(totals: &Totals) {
+    for row in &totals.rows {
+        println!("needed: {row}");
     }
 }
 
