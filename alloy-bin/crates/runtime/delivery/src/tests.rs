@@ -375,7 +375,7 @@ async fn an_endpoint_that_fails_is_asked_until_it_takes_the_data() {
     assert_eq!(
         (counts.requests, counts.samples, counts.duplicate_samples),
         (25 + 2, 10, 0),
-        "a single item, and then all others"
+        "the timeout has halved the request"
     );
     sending.stop().await;
     assert_eq!(arrived(&world.receiver, 7), Vec::from_iter(0..10));

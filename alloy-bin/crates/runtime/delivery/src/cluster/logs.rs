@@ -174,7 +174,7 @@ impl Logs {
         let Some(log) = set_aside.log() else { return };
         log.close().await;
         if log.is_empty() {
-            self.remove_folder(set_aside.folder().path().to_owned())
+            self.remove_folder(set_aside.options.directory.clone())
                 .await;
         }
     }

@@ -65,6 +65,8 @@ pub(crate) enum Obstacle {
     Unavailable,
     /// There was no answer in time.
     TimedOut,
+    /// A gateway or the server says that it has run out of time.
+    GatewayTimeout,
     /// The server says that a part of it is down. No item is the reason.
     Outage,
     /// The server has not seen the request.
@@ -131,7 +133,8 @@ impl Verdict {
             300..=399 | 404 | 405 | 406 | 410 | 415 | 421 | 426 | 501 | 505 => {
                 Verdict::Keep(Obstacle::Address)
             }
-            408 | 423 | 425 => Verdict::Keep(Obstacle::Unavailable),
+            408 | 504 => Verdict::Keep(Obstacle::GatewayTimeout),
+            423 | 425 => Verdict::Keep(Obstacle::Unavailable),
             _ if status.is_client_error() => Verdict::Keep(Obstacle::Request),
             _ => Verdict::Keep(Obstacle::Unavailable),
         })
@@ -187,7 +190,8 @@ mod tests {
         );
         check(&[402, 417, 431, 451], Obstacle::Request);
         check(&[429], Obstacle::TooManyRequests);
-        check(&[408, 425, 500, 502, 503, 504, 599], Obstacle::Unavailable);
+        check(&[408, 504], Obstacle::GatewayTimeout);
+        check(&[425, 500, 502, 503, 599], Obstacle::Unavailable);
     }
 
     #[test]

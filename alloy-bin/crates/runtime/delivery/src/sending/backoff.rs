@@ -13,13 +13,6 @@ use alloy_ownership::internal::lock;
 /// The longest wait that an endpoint can demand with `Retry-After`. An endpoint that sends a wrong
 /// value must not stop delivery until the log is full.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(600);
-/// The longest wait before a part of a failed request, if that need not be a whole back-off.
-const PAUSE_MAX: Duration = Duration::from_millis(100);
-/// The series that the endpoint has to take during searches, for each failure that is followed only by a short pause.
-/// Smaller parts do not count: a few bad items leave parts of this size, and a dead shard hardly any.
-const CREDIT_OF_PAUSE: usize = 16;
-/// A lane saves credit for 32 short pauses, which is enough to find about five bad series.
-const CREDIT_MAX: usize = 32 * CREDIT_OF_PAUSE;
 
 /// The failed tries of a lane since it has last settled a request.
 pub(crate) struct Tries {
@@ -28,8 +21,6 @@ pub(crate) struct Tries {
     wait: Duration,
     /// True if the wait is a back-off, after which the lane waits for its turn.
     needs_turn: bool,
-    /// The series that were taken during searches, and have not paid for a short pause yet.
-    credit: usize,
 }
 
 impl Tries {
@@ -38,7 +29,6 @@ impl Tries {
             backoff: Backoff::new(retry, policy),
             wait: Duration::ZERO,
             needs_turn: false,
-            credit: 0,
         }
     }
 
@@ -46,24 +36,11 @@ impl Tries {
     pub(crate) fn back_off(&mut self, after: Option<Duration>) {
         self.wait = self.wait.max(self.backoff.next(after));
         self.needs_turn = true;
-        self.credit = 0;
     }
 
-    /// Notes that the endpoint has taken this number of series of a request that had failed.
-    pub(crate) fn earn_credit(&mut self, series: usize) {
-        if series >= CREDIT_OF_PAUSE {
-            self.credit = (self.credit + series).min(CREDIT_MAX);
-        }
-    }
-
-    /// Sets a short pause instead of a back-off, if the endpoint takes nearly everything. Returns true if so.
-    pub(crate) fn pause_on_credit(&mut self) -> bool {
-        let Some(rest) = self.credit.checked_sub(CREDIT_OF_PAUSE) else {
-            return false;
-        };
-        self.credit = rest;
-        self.wait = self.wait.max(short_pause(self.backoff.retry));
-        true
+    /// Sets a wait that is no back-off.
+    pub(crate) fn pause(&mut self, wait: Duration) {
+        self.wait = wait;
     }
 
     /// Begins again with the shortest back-off. A wait that is set already is still observed.
@@ -155,18 +132,9 @@ impl Backoff {
             self.failures,
         ) as u32);
         let shortening = self.policy.backoff_jitter.clamp(0.0, 1.0) * chance / f64::from(u32::MAX);
-        at_least_retry_after(wait.mul_f64(1.0 - shortening), after)
+        let demanded = after.unwrap_or_default().min(RETRY_AFTER_MAX);
+        wait.mul_f64(1.0 - shortening).max(demanded)
     }
-}
-
-/// Returns the wait that stands in for a back-off during a search.
-pub(crate) fn short_pause(retry: Retry) -> Duration {
-    retry.min_backoff.min(PAUSE_MAX)
-}
-
-/// Returns the wait, or the endpoint's `Retry-After` if that is longer.
-pub(crate) fn at_least_retry_after(wait: Duration, after: Option<Duration>) -> Duration {
-    wait.max(after.unwrap_or_default().min(RETRY_AFTER_MAX))
 }
 
 #[cfg(test)]

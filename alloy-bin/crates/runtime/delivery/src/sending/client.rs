@@ -9,7 +9,6 @@ use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, heade
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 
-use super::backoff::Turns;
 use super::endpoint_status::EndpointStatus;
 use super::request_size::RequestSize;
 use super::routes::Routes;
@@ -136,8 +135,8 @@ pub(crate) struct Client {
     pub(super) routes: Routes,
     pub(super) size: RequestSize,
     pub(crate) set_aside: Arc<SetAside>,
-    /// The back-off of the series that are set aside, and that of the other queues, which may have much good data.
-    pub(super) queue_turns: [Arc<Turns>; 2],
+    /// The answers to the data that is set aside. They say nothing about the endpoint as a whole.
+    pub(super) aside_status: EndpointStatus,
     /// The data that was given up, also that of adopted logs.
     pub(crate) store: Arc<Store>,
     /// Items that count as sent, although the endpoint may have refused them.
@@ -154,7 +153,7 @@ impl Client {
             routes: Routes::default(),
             size: RequestSize::default(),
             set_aside: Arc::new(set_aside),
-            queue_turns: Default::default(),
+            aside_status: EndpointStatus::default(),
             store: Arc::new(store),
             uncertain_items: Default::default(),
         }

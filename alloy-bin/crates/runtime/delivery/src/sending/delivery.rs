@@ -1,4 +1,4 @@
-//! Delivers a batch: retries it, and begins a search if the endpoint does not take it. `delivery/attempt.rs` sends one
+//! Delivers a batch: retries it, and begins a search if it has to be sent in parts. `delivery/attempt.rs` sends one
 //! request, and counts the result.
 
 mod attempt;
@@ -7,14 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
-use tokio::time::Instant;
 
-use super::backoff::{Tries, Turns, at_least_retry_after, short_pause};
+use super::backoff::{Tries, Turns};
 use super::client::Client;
+use super::endpoint_status::EndpointStatus;
 use super::lane::{Lane, Pending};
 use super::pause::Pause;
 use super::routes::RouteName;
-use super::search::{Search, TRIES_BEFORE_SPLIT};
+use super::search::Search;
 pub(crate) use super::sent::{Closing, Failure, Refused, Sent};
 use crate::cluster::file_order::FileOrder;
 use crate::cluster::gate::Gate;
@@ -23,8 +23,9 @@ use crate::refusals::answer::Obstacle;
 use crate::settings::options::Options;
 use crate::settings::policy::Protocol;
 use crate::wal::endpoint_log::{EndpointLog, now_ms};
-use crate::wal::set_aside::{Key, Level};
+use crate::wal::set_aside::Level;
 use crate::{Clear, Piece, Policy, Rejection};
+use alloy_ownership::internal::timeouts::IDLE_INTERVAL;
 use alloy_system::Reason;
 use alloy_system::internal::SENT_ELSEWHERE;
 
@@ -32,10 +33,14 @@ use alloy_system::internal::SENT_ELSEWHERE;
 const REQUESTS_PER_LANE: usize = 8;
 /// The back-off after which a rate limit is expected to let a request pass, unless that is too large for it.
 const RATE_LIMIT_WAIT: Duration = Duration::from_secs(5);
-/// The most bytes that a queue reads at a time.
-const QUEUE_BYTES_MAX: usize = 1 << 20;
 
-/// The state that all lanes of one log share, or that of one queue that is set aside.
+const DROPPED: Reason = Reason::lost(
+    "dropped_by_command",
+    "`alloy tools set-aside drop` has dropped data that was set aside",
+    "Drop the failing data with a rule, unless the endpoint takes it now.",
+);
+
+/// The state that all lanes of one log share.
 pub(crate) struct Delivery {
     pub(crate) endpoint_log: Arc<EndpointLog>,
     pub(crate) client: Arc<Client>,
@@ -48,8 +53,8 @@ pub(crate) struct Delivery {
     /// Cancelled when nothing more may be sent: tasks that wait for another try then end.
     pub(crate) closing: Pause,
     pub(crate) protocol: Protocol,
-    /// The queue, if the records are set aside.
-    queue: Option<Key>,
+    /// True if the log is that of the data that is set aside.
+    pub(super) is_aside: bool,
     requests: Semaphore,
 }
 
@@ -67,7 +72,7 @@ impl Delivery {
                 .map(|clearance| FileOrder::new(clearance, endpoint_log.clone())),
             requests: Semaphore::new(options.batching.lanes.max(1) * REQUESTS_PER_LANE),
             protocol: Protocol::of(&policy, options.endpoint.dialect),
-            queue: None,
+            is_aside: false,
             endpoint_log,
             client,
             options,
@@ -78,24 +83,6 @@ impl Delivery {
         }
     }
 
-    /// Creates the delivery of a queue that is set aside. It ends with this one.
-    pub(crate) fn of_queue(&self, key: Key) -> Self {
-        let log = self.client.set_aside.log().expect("a queue has records");
-        let Delivery {
-            client, options, ..
-        } = self;
-        Delivery {
-            files: None,
-            closing: self.closing.child(),
-            queue: Some(key),
-            ..Delivery::new(log.clone(), client.clone(), options.clone(), self.policy)
-        }
-    }
-
-    pub(crate) fn level(&self) -> Level {
-        self.queue.map_or(Level::Lane, Key::level)
-    }
-
     /// Sends the oldest records of a lane until each is taken, given up or set aside, or has gone back to the lane.
     pub(crate) async fn deliver(
         &self,
@@ -103,58 +90,52 @@ impl Delivery {
         mut batch: Vec<Pending>,
         tries: &mut Tries,
     ) -> Result<(), Closing> {
-        let mut failures = 0;
+        let mut has_failed = false;
         let answer = loop {
             self.prepare(&mut batch, lane, tries).await?;
             if batch.iter().all(Pending::is_sent) {
                 self.all_done(&batch);
                 return Ok(());
             }
+            let set_aside = &self.client.set_aside;
+            if !self.is_aside && batch.iter().any(|one| set_aside.precedes(&one.piece)) {
+                tries.pause(IDLE_INTERVAL);
+                continue;
+            }
             let count = items(&batch) as usize;
-            let is_suspected = |pending: &Pending| {
-                let source = self.protocol.source(&pending.piece);
-                lane.quarantine().has(source)
-                    || self.client.set_aside.may_hold(self.level(), source)
-            };
+            let is_suspected =
+                |pending: &Pending| lane.quarantine().has(self.protocol.source(&pending.piece));
             if count > self.client.size.items_max() || batch.iter().any(is_suspected) {
                 break None;
             }
             match self.send(&batch).await? {
                 Sent::Taken => {
-                    self.note_success(&batch[0].piece, count, failures);
+                    self.client.size.taken(count);
                     self.reset(tries, &batch[0].piece);
                     self.all_done(&batch);
                     self.endpoint_log.note().await;
                     return Ok(());
                 }
-                Sent::Failed(failure)
-                    if failures + 1
-                        < self.tries_before_split(
-                            &batch[0].piece,
-                            &failure,
-                            self.first_tries(&failure),
-                        )
-                        || !failure.may_be_size() =>
-                {
-                    failures += u32::from(failure.may_be_size());
+                Sent::Failed(failure) if !self.is_to_halve(tries, &failure) => {
+                    has_failed |= failure.may_be_size();
                     self.back_off(tries, &failure);
                 }
                 answer => break Some(answer),
             }
         };
+        let mut search = Search::new(self, lane, tries, batch);
+        if has_failed {
+            search.note_unanswered_batch();
+        }
         // The box keeps the future of a lane small.
-        Box::pin(Search::run(self, lane, tries, batch, answer, failures)).await
+        Box::pin(search.run(answer)).await
     }
 
     /// Sets the wait before the next try, and logs the failure from time to time.
     pub(crate) fn back_off(&self, tries: &mut Tries, failure: &Failure) {
-        let is_by_chance = self.client.routes.tries_before_split(failure.route.clone()) > 1;
-        if failure.may_be_content() && !is_by_chance && tries.pause_on_credit() {
-            return;
-        }
         tries.back_off(failure.after);
         let failures = tries.failures();
-        if failures.is_power_of_two() && self.queue.is_none() {
+        if failures.is_power_of_two() && !self.is_aside {
             tracing::warn!(
                 problem = false,
                 endpoint = self.options.endpoint.name,
@@ -170,20 +151,12 @@ impl Delivery {
     /// Ends the back-off of the lane that has this piece.
     pub(crate) fn reset(&self, tries: &mut Tries, piece: &Piece) {
         let failures = tries.failures();
-        if failures > 0 && self.queue.is_none() {
+        if failures > 0 && !self.is_aside {
             let endpoint = self.options.endpoint.name.as_str();
             tracing::info!(endpoint, failures, "endpoint takes data again");
         }
         tries.reset();
         self.turns(piece).reset();
-    }
-
-    /// Ends the back-off and the outage, because the items that have failed are no longer in the lane.
-    pub(crate) fn recover(&self, tries: &mut Tries, piece: &Piece) {
-        if self.queue.is_none() {
-            self.client.endpoint_status.takes();
-        }
-        self.reset(tries, piece);
     }
 
     /// Waits until the lane that has this piece may retry.
@@ -193,97 +166,77 @@ impl Delivery {
         waited.ok_or(Closing)
     }
 
-    /// Waits for a moment after a failure, or for as long as the endpoint demands.
-    pub(crate) async fn pause(&self, failure: &Failure) -> Result<(), Closing> {
-        let pause = short_pause(self.options.retry);
-        let pause = tokio::time::sleep(at_least_retry_after(pause, failure.after));
-        self.closing.run_until_cancelled(pause).await.ok_or(Closing)
-    }
-
     fn turns(&self, piece: &Piece) -> Arc<Turns> {
-        let [of_series, of_others] = &self.client.queue_turns;
-        match self.level() {
-            // A lane can get another backend while it waits, so it must not wait behind the lanes of one that is gone.
-            Level::Lane if self.options.endpoint.backends.is_some() => Arc::default(),
-            Level::Lane => self.client.routes.turns(self.route(piece)),
-            Level::Series => of_series.clone(),
-            _ => of_others.clone(),
+        // A lane can get another backend while it waits, so it must not wait behind the lanes of one that is gone.
+        // Fresh data must not wait behind data that is set aside.
+        if self.options.endpoint.backends.is_some() || self.is_aside {
+            return Arc::default();
+        }
+        self.client.routes.turns(self.route(piece))
+    }
+
+    /// Returns true if the request that has just failed may be too large.
+    pub(crate) fn is_to_halve(&self, tries: &Tries, failure: &Failure) -> bool {
+        match failure.obstacle {
+            Obstacle::TimedOut => true,
+            // Small parts would pass a rate limit all the time, so the back-off first has to grow until the limit lets
+            // a whole request pass. An overloaded gateway answers 504 to requests of any size.
+            Obstacle::TooManyRequests | Obstacle::GatewayTimeout => {
+                let retry = self.options.retry;
+                let growth = retry.max_backoff.min(RATE_LIMIT_WAIT).as_millis()
+                    / retry.min_backoff.as_millis().max(1);
+                tries.failures() > growth.max(2).ilog2()
+            }
+            _ => false,
         }
     }
 
-    /// Learns from a request with this piece and this number of items, which was taken after these failures.
-    pub(crate) fn note_success(&self, piece: &Piece, items: usize, failures: u32) {
-        self.client.size.taken(items);
-        self.client.routes.taken_after(self.route(piece), failures);
+    /// Returns true if the piece moves to the data that is set aside, because its tenant has failed for long and
+    /// another has not.
+    ///
+    /// IMPORTANT: that data has no copy on another member, and the progress in a shared file would pass its lines.
+    pub(crate) fn is_to_set_aside(&self, piece: &Piece) -> bool {
+        let Client {
+            set_aside, routes, ..
+        } = &*self.client;
+        let may_move = self.policy.has_tenants
+            && !self.is_aside
+            && !self.gate.is_in_cluster()
+            && piece.origin.is_none();
+        may_move
+            && (set_aside.precedes(piece)
+                || routes.fails_alone(&self.route(piece), self.options.tenant_patience))
+            && set_aside.has_room()
     }
 
-    /// Returns the least failures after which a whole batch is split. Small parts would pass a rate limit all the time, so
-    /// the back-off first has to grow until the limit lets a whole request pass.
-    pub(crate) fn first_tries(&self, failure: &Failure) -> u32 {
-        if failure.obstacle != Obstacle::TooManyRequests {
-            return TRIES_BEFORE_SPLIT;
+    /// Moves the records to the data that is set aside. After an error the batch has those that are left.
+    async fn set_aside(&self, batch: &mut Vec<Pending>) {
+        let mut pieces = Vec::from_iter(batch.iter().map(|pending| pending.piece.clone()));
+        let set_aside = &self.client.set_aside;
+        let appended = set_aside.append(Level::Tenant, &mut pieces, Some(&self.endpoint_log));
+        if let Err(error) = appended.await {
+            tracing::warn!(
+                endpoint = self.options.endpoint.name,
+                error = format!("{error:#}"),
+                "cannot set data aside; the data behind it waits too"
+            );
         }
-        let retry = self.options.retry;
-        let growth = retry.max_backoff.min(RATE_LIMIT_WAIT).as_millis()
-            / retry.min_backoff.as_millis().max(1);
-        (growth.max(1).ilog2() + 2).max(TRIES_BEFORE_SPLIT)
+        let moved = Vec::from_iter(batch.drain(..batch.len() - pieces.len()));
+        self.all_done(&moved);
+        self.endpoint_log.note().await;
     }
 
-    /// Returns the failures after which a request with this piece is split. They are more if requests fail by chance,
-    /// unless each try takes as long as the timeout.
-    pub(crate) fn tries_before_split(&self, piece: &Piece, failure: &Failure, least: u32) -> u32 {
-        if failure.obstacle == Obstacle::TimedOut {
-            return least;
+    fn status(&self) -> &EndpointStatus {
+        match self.is_aside {
+            true => &self.client.aside_status,
+            false => &self.client.endpoint_status,
         }
-        let routes = &self.client.routes;
-        routes.tries_before_split(self.route(piece)).max(least)
-    }
-
-    /// Returns true if a request was taken that began after this time, and went where this piece goes.
-    pub(crate) fn has_taken_since(&self, piece: &Piece, time: Instant) -> bool {
-        self.client.routes.has_taken_since(self.route(piece), time)
-    }
-
-    pub(crate) fn tenant_fails_alone(&self, piece: &Piece) -> bool {
-        let patience = self.options.tenant_patience;
-        self.client.routes.fails_alone(&self.route(piece), patience)
     }
 
     fn route(&self, piece: &Piece) -> RouteName {
         let backends = self.options.endpoint.backends.as_ref();
         let backend = backends.and_then(|backends| backends.url(piece.lane));
         (piece.tenant.clone(), backend)
-    }
-
-    /// Returns true once after a command has asked to give up the items that block the queue.
-    pub(crate) fn take_request_to_skip(&self) -> bool {
-        let set_aside = &self.client.set_aside;
-        self.queue
-            .is_some_and(|key| set_aside.take_request_to_skip(key))
-    }
-
-    /// Puts the next records of the queue into its lane, until they have these bytes.
-    pub(crate) async fn read_queue(&self, lane: &Lane, bytes: usize) {
-        let Some(key) = self.queue else { return };
-        for (position, piece) in self
-            .client
-            .set_aside
-            .read(key, bytes.min(QUEUE_BYTES_MAX))
-            .await
-        {
-            lane.push(Pending::new(position, piece));
-        }
-    }
-
-    /// Removes the next records from the lane, as far as they may be sent.
-    pub(crate) async fn later_records(&self, lane: &Lane) -> Vec<Pending> {
-        if lane.is_empty() {
-            self.read_queue(lane, QUEUE_BYTES_MAX).await;
-        }
-        let mut records = lane.take_batch(self);
-        let count = records.iter().take_while(|one| self.may_send(one)).count();
-        lane.put_back(records.split_off(count));
-        records
     }
 
     fn all_done(&self, batch: &[Pending]) {
@@ -331,13 +284,13 @@ impl Delivery {
     /// Returns true if the record is within the limits, and this node is known to be the one that sends it.
     pub(crate) fn may_send(&self, pending: &Pending) -> bool {
         !self.is_expired(&pending.piece)
-            && self.reason_to_drop(pending).is_none()
+            && !self.is_dropped(pending)
             && self.try_clear(&pending.piece) == Some(Clear::Send)
     }
 
-    fn reason_to_drop(&self, pending: &Pending) -> Option<&'static Reason> {
-        let position = self.queue.and(pending.position)?;
-        self.client.set_aside.reason_to_drop(position)
+    fn is_dropped(&self, pending: &Pending) -> bool {
+        let is_dropped = |position| self.client.set_aside.is_dropped(position);
+        self.is_aside && pending.position.is_some_and(is_dropped)
     }
 
     fn is_expired(&self, piece: &Piece) -> bool {
@@ -349,8 +302,8 @@ impl Delivery {
         piece.newest_ms < (now_ms() as i64).saturating_sub(limit_ms)
     }
 
-    /// Waits until the next try, and removes the records that may not be sent at that moment: those that are too old, and
-    /// those whose file has another owner.
+    /// Waits until the next try, and removes the records that may not be sent at that moment: those that are too old,
+    /// dropped or set aside, and those whose file has another owner.
     async fn prepare(
         &self,
         batch: &mut Vec<Pending>,
@@ -372,19 +325,16 @@ impl Delivery {
             self.endpoint_log.expired(pending.piece.items.into());
             self.done(&pending);
         }
-        batch.retain(|pending| {
-            let Some(reason) = self.reason_to_drop(pending) else {
-                return true;
-            };
-            let account = &self.endpoint_log.account;
-            let items = pending.piece.items.into();
-            self.endpoint_log
-                .metrics()
-                .rejected(items, Rejection::Other);
-            account.discard(reason, items, "it will not be delivered");
-            self.done(pending);
-            false
-        });
+        for pending in batch.extract_if(.., |pending| self.is_dropped(pending)) {
+            let (log, items) = (&self.endpoint_log, pending.piece.items.into());
+            log.metrics().rejected(items, Rejection::Other);
+            log.account
+                .discard(&DROPPED, items, "it will not be delivered");
+            self.done(&pending);
+        }
+        if !batch.is_empty() && batch.iter().all(|one| self.is_to_set_aside(&one.piece)) {
+            self.set_aside(batch).await;
+        }
         Ok(())
     }
 }

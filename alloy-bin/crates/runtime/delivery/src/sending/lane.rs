@@ -108,10 +108,6 @@ impl Lane {
         }
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        lock(&self.queue).records.is_empty()
-    }
-
     /// Removes the records of the next request without waiting for more. Only the lane's own task may call this.
     pub(crate) fn take_batch(&self, delivery: &Delivery) -> Vec<Pending> {
         match self.take(delivery, true) {

@@ -7,7 +7,7 @@
 //! | `lane.rs` | the queue of one request in flight |
 //! | `delivery.rs`, `sent.rs`, `backoff.rs` | delivers a batch; the result of a request; the back-off |
 //! | `search.rs` | sends a request in parts, if the endpoint does not take it whole |
-//! | `queues.rs` | sends the data that is set aside |
+//! | `aside.rs` | sends the data that is set aside |
 //! | `routes.rs` | the last answers and the back-off of each tenant and backend |
 //! | `pause.rs` | the signal that ends the requests of a log until it is sent again |
 //! | `request.rs`, `request_size.rs` | joins records into the body of a request; the size that the endpoint takes |
@@ -15,6 +15,7 @@
 //! | `otlp.rs` | one POST for OTLP, which has its own status codes |
 //! | `endpoint_status.rs` | whether an endpoint takes data, for health and metrics |
 
+mod aside;
 pub(crate) mod backoff;
 pub(crate) mod client;
 pub(crate) mod delivery;
@@ -23,7 +24,6 @@ pub(crate) mod lane;
 #[cfg(feature = "otelcol")]
 pub(crate) mod otlp;
 pub(crate) mod pause;
-mod queues;
 pub(crate) mod reader;
 pub(crate) mod request;
 pub(crate) mod request_size;

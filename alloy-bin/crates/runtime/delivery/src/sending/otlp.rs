@@ -64,7 +64,11 @@ pub(crate) async fn judge_grpc(response: Response<Incoming>, patience: Duration)
     match tokio::time::timeout(patience, Reply::read_beginning(response, ANSWER_BYTES)).await {
         Ok(Ok(reply)) => judge_reply(&reply),
         Ok(Err(error)) => Outcome::unavailable(format!("the answer was broken off: {error}")),
-        Err(_) => Outcome::unavailable(format!("the answer has not ended within {patience:?}")),
+        Err(_) => Outcome::Later {
+            obstacle: Obstacle::TimedOut,
+            why: format!("the answer has not ended within {patience:?}"),
+            after: None,
+        },
     }
 }
 
@@ -195,6 +199,8 @@ fn grpc_verdict(code: u32, message: &str, has_delay: bool) -> Option<Verdict> {
             StatusCode::PAYLOAD_TOO_LARGE
         }
         8 => StatusCode::TOO_MANY_REQUESTS,
+        // DEADLINE_EXCEEDED.
+        4 => StatusCode::GATEWAY_TIMEOUT,
         // PERMISSION_DENIED, UNAUTHENTICATED.
         7 | 16 => StatusCode::UNAUTHORIZED,
         // NOT_FOUND, UNIMPLEMENTED.
@@ -220,8 +226,9 @@ mod tests {
         check(&[7, 16], Some(Verdict::Keep(Obstacle::Credentials)));
         check(&[5, 12], Some(Verdict::Keep(Obstacle::Address)));
         check(&[8], Some(Verdict::Keep(Obstacle::TooManyRequests)));
+        check(&[4], Some(Verdict::Keep(Obstacle::GatewayTimeout)));
         check(
-            &[1, 2, 4, 10, 11, 13, 14, 15, 99],
+            &[1, 2, 10, 11, 13, 14, 15, 99],
             Some(Verdict::Keep(Obstacle::Unavailable)),
         );
     }

@@ -19,11 +19,6 @@ impl Pause {
         *lock(&self.0) = CancellationToken::new();
     }
 
-    /// Returns a pause that begins with this one.
-    pub(crate) fn child(&self) -> Pause {
-        Pause(Mutex::new(self.child_token()))
-    }
-
     pub(crate) fn child_token(&self) -> CancellationToken {
         lock(&self.0).child_token()
     }

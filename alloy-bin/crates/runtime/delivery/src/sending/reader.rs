@@ -1,6 +1,6 @@
 //! Reads the log from the first record that is not acknowledged, and fills the lanes of each tenant.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -39,6 +39,8 @@ pub(crate) struct Reader {
     room: Room,
     tenants: HashMap<Tenant, TenantLanes>,
     swept: Instant,
+    /// True if a record for which there is no memory may be deferred, so that the log is read past it.
+    may_defer: bool,
     /// True if a tenant may have deferred records.
     has_deferred: bool,
     /// The bytes that were read since the last wait for more.
@@ -56,6 +58,7 @@ impl Reader {
             room,
             tenants: HashMap::new(),
             swept,
+            may_defer: false,
             has_deferred: false,
             gathered: 0,
         }
@@ -69,6 +72,9 @@ impl Reader {
             delivery,
             ..
         } = &*log;
+        let first_records = self.read_first_records().await;
+        // Deferred records are sent in the order of the log, which is not that of the first ones.
+        self.may_defer = delivery.policy.has_tenants;
         let mut next: Position = 0;
         let mut checked = Instant::now();
         loop {
@@ -101,12 +107,31 @@ impl Reader {
                 }
                 match item {
                     Item::Record(record) if endpoint_log.is_delivered(record.position) => {}
+                    Item::Record(record) if first_records.contains(&record.position) => {}
                     Item::Record(record) => self.handle_new(record).await,
                     Item::Gap(gap) => endpoint_log.lost(gap),
                 }
                 next = end;
             }
         }
+    }
+
+    /// Reads the records that are set aside and have to be sent before earlier ones. Returns their positions.
+    async fn read_first_records(&mut self) -> HashSet<Position> {
+        let log = self.log.clone();
+        let mut read = HashSet::new();
+        if !log.delivery.is_aside {
+            return read;
+        }
+        for &position in &log.set_aside().first_records {
+            if !log.endpoint_log.is_delivered(position)
+                && let Ok(record) = log.endpoint_log.record(position).await
+            {
+                self.push(record, Order::Next).await;
+                read.insert(position);
+            }
+        }
+        read
     }
 
     /// Waits until the log has a record at this position, or until held records have to be checked.
@@ -186,7 +211,7 @@ impl Reader {
     /// Puts a record into its lane, or defers it if its tenant has no memory left.
     async fn push(&mut self, record: Record, order: Order) {
         let position = record.position;
-        let Some(piece) = self.log.endpoint_log.piece(&record).await else {
+        let Some(piece) = self.log.piece(&record).await else {
             return;
         };
         drop(record);
@@ -201,7 +226,7 @@ impl Reader {
         }
         let size = tenant.size(&piece);
         let room = match tenant.deferred.is_empty().then(|| tenant.try_room(size)) {
-            Some(None) if !self.log.delivery.policy.has_tenants => Some(tenant.room(size).await),
+            Some(None) if !self.may_defer => Some(tenant.room(size).await),
             Some(None) if is_alone => {
                 let retried = || {
                     self.log
@@ -271,7 +296,7 @@ impl Reader {
                             let Some(room) = tenant.try_room(*size) else {
                                 continue 'tenant;
                             };
-                            if let Some(piece) = endpoint_log.piece(&record).await {
+                            if let Some(piece) = self.log.piece(&record).await {
                                 tenant.push(record.position, piece, room);
                             }
                         }

@@ -1,6 +1,6 @@
 //! The state that the lanes of one tenant and backend share: the endpoint's last answers, and one back-off.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -12,10 +12,6 @@ use alloy_ownership::internal::lock;
 
 /// The most routes. Above it all of them are forgotten, and their waiting times start again.
 const ROUTES_MAX: usize = 10_000;
-/// The number of taken requests whose failures show how unreliable a route is.
-const HISTORY: usize = 16;
-/// The most tries before a request is split. If nine of ten requests fail, one in twelve needs more.
-const TRIES_MAX: u32 = 24;
 
 /// The name of a tenant. `None` is the endpoint's own tenant.
 pub(crate) type Tenant = Option<Arc<str>>;
@@ -34,8 +30,6 @@ struct Route {
     taken: Option<Instant>,
     /// The time of the first failure since then.
     failed: Option<Instant>,
-    /// The number of times that each of the last requests had failed before it was taken.
-    history: VecDeque<u32>,
 }
 
 impl Routes {
@@ -49,22 +43,6 @@ impl Routes {
             route.taken = route.taken.max(Some(began));
             route.failed = None;
         });
-    }
-
-    /// Notes how often a request had failed before it was taken.
-    pub(crate) fn taken_after(&self, name: RouteName, failures: u32) {
-        self.with(name, |route| {
-            route.history.truncate(HISTORY - 1);
-            route.history.push_front(failures);
-        });
-    }
-
-    /// Returns the number of failures of one request that chance does not explain: more than any recent request has needed.
-    pub(crate) fn tries_before_split(&self, name: RouteName) -> u32 {
-        match self.with(name, |route| route.history.iter().copied().max()) {
-            None | Some(0) => 1,
-            Some(failures) => failures.saturating_add(2).min(TRIES_MAX),
-        }
     }
 
     /// Notes that a request has failed.

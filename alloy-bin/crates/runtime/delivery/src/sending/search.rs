@@ -1,14 +1,13 @@
 //! Sends a batch in parts, until only the items are left that the endpoint does not take. A part that is refused is
-//! halved at once. Parts that cannot make each other late are sent at the same time, the others in their order.
+//! halved at once, and so is one that may be too large. Any other part that fails is retried, and the later ones wait
+//! behind it. Until a part has failed, those that cannot make each other late are sent at the same time, the others in their order.
 //!
 //! | file | content |
 //! | --- | --- |
 //! | `search/items.rs` | the items of records, in one form for all protocols |
-//! | `search/failing.rs` | the parts that fail with an answer that may be retried |
 //! | `search/overtaken.rs` | samples that are late because the endpoint has newer ones |
 //! | `search/quarantine.rs` | the series and kinds of items that were refused |
 
-mod failing;
 mod items;
 mod overtaken;
 mod quarantine;
@@ -17,18 +16,15 @@ use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 
 use tokio::time::Instant;
 
-use self::failing::{Failing, Round};
 use self::items::{Item, Items, Order};
 pub(crate) use self::quarantine::Quarantine;
 use self::quarantine::Suspicion;
 use super::backoff::Tries;
-use super::delivery::{Closing, Delivery, Refused, Sent};
+use super::delivery::{Closing, Delivery, Failure, Refused, Sent};
 use super::lane::{Lane, Pending};
 use crate::Rejection;
 use alloy_formats::telemetry::is_shared_lane;
 
-/// The least failures after which a request is split. Most failures pass by themselves.
-pub(crate) const TRIES_BEFORE_SPLIT: u32 = 3;
 /// The most requests of one search at the same time.
 const REQUESTS_MAX: usize = 8;
 /// The most requests for the known culprits of a batch. A metric that has one for itself is no longer dropped from the
@@ -51,9 +47,10 @@ pub(crate) struct Search<'a> {
     began: Instant,
     parts: VecDeque<Part>,
     splits: Vec<Split>,
-    failing: Failing,
-    /// True if a request has failed in a way that leaves open whether the endpoint has stored it.
-    may_be_stored: bool,
+    /// True if a part has failed. The rest is then sent one by one.
+    has_failed: bool,
+    /// The items of the requests that have failed, and that the endpoint may have stored. The last one is the latest.
+    unanswered: Vec<Vec<usize>>,
 }
 
 #[derive(Default)]
@@ -62,13 +59,11 @@ struct Part {
     group: Group,
     /// The index of the split that has made the part.
     split: Option<usize>,
-    failures: u32,
 }
 
 /// A request that was split. If all its parts are taken, its size may have been the reason.
 struct Split {
     cause: Cause,
-    time: Instant,
     parts_left: usize,
     largest_items: usize,
 }
@@ -77,8 +72,7 @@ struct Split {
 #[derive(Clone, Copy, PartialEq)]
 enum Cause {
     TooLarge,
-    Refusal,
-    Failure,
+    Other,
 }
 
 /// The items that are sent together from the start.
@@ -98,45 +92,49 @@ enum Group {
 }
 
 impl<'a> Search<'a> {
-    /// Sends the batch. `answer` is the last result of sending it whole, after `failures` earlier ones. The records that
-    /// are left go back to the lane.
-    pub(crate) async fn run(
+    pub(crate) fn new(
         delivery: &'a Delivery,
         lane: &'a Lane,
         tries: &'a mut Tries,
         batch: Vec<Pending>,
-        answer: Option<Sent>,
-        failures: u32,
-    ) -> Result<(), Closing> {
-        let mut search = Search {
+    ) -> Self {
+        let mut items = Items::new(delivery);
+        for pending in batch {
+            items.add(pending);
+        }
+        Search {
             delivery,
             lane,
             tries,
-            items: Items::new(delivery),
+            items,
             began: Instant::now(),
             parts: VecDeque::new(),
             splits: Vec::new(),
-            failing: Failing::new(delivery, &batch),
-            may_be_stored: failures > 0,
-        };
-        for pending in batch {
-            search.items.add(pending);
+            has_failed: false,
+            unanswered: Vec::new(),
         }
-        search.items.settle(&[]).await;
-        search.sort_out();
+    }
+
+    /// Notes that the endpoint may have stored the whole batch, although the request has failed.
+    pub(crate) fn note_unanswered_batch(&mut self) {
+        self.unanswered.push(self.items.unsettled().collect());
+    }
+
+    /// Sends the batch. `answer` is the last result of sending it whole. The records that are left go back to the lane.
+    pub(crate) async fn run(mut self, answer: Option<Sent>) -> Result<(), Closing> {
+        self.items.settle(&[]).await;
+        self.sort_out();
         match answer {
-            Some(answer) if search.parts.len() == 1 => {
-                let whole = search.parts.pop_front().expect("there is one");
-                search.handle(Part { failures, ..whole }, answer).await?;
+            Some(answer) if self.parts.len() == 1 => {
+                let whole = self.parts.pop_front().expect("there is one");
+                self.handle(whole, answer).await?;
             }
-            Some(Sent::Failed(failure)) => delivery.back_off(search.tries, &failure),
+            Some(Sent::Failed(failure)) => self.delivery.back_off(self.tries, &failure),
             _ => {}
         }
-        if search.send_parts().await? {
-            search.move_aside().await;
-        }
-        lane.put_back(search.items.into_rest());
-        lane.hurry();
+        self.send_parts().await?;
+        self.lane.put_back(self.items.into_rest());
+        self.lane.hurry();
         Ok(())
     }
 
@@ -177,27 +175,33 @@ impl<'a> Search<'a> {
         self.parts = parts.collect();
     }
 
-    /// Sends until no part is left, or the lane can make full requests again. Returns false if a record has become too
-    /// old, or another member may send it now.
-    async fn send_parts(&mut self) -> Result<bool, Closing> {
-        while self.has_next_part() || self.failing.has_stuck_items() {
+    /// Sends until no part is left, or until a record has to leave the lane unsent.
+    async fn send_parts(&mut self) -> Result<(), Closing> {
+        while self.has_next_part() {
             if self.tries.is_waiting() {
                 self.items.shrink();
                 let piece = &self.items.record(0).piece;
                 self.delivery.wait(self.tries, piece).await?;
                 let may_send = |id| self.delivery.may_send(self.items.record(id));
-                if !self.items.unsettled().all(may_send) {
-                    return Ok(false);
+                if self.delivery.is_to_set_aside(piece) || !self.items.unsettled().all(may_send) {
+                    break;
                 }
-            } else if self.has_next_part() {
-                self.send_next().await?;
-                continue;
             }
-            if self.retry_oldest().await? == Round::Recovered {
-                break;
-            }
+            self.send_next().await?;
         }
-        Ok(true)
+        Ok(())
+    }
+
+    /// Removes the settled items from the first part. Returns false if no part is left.
+    fn has_next_part(&mut self) -> bool {
+        while let Some(part) = self.parts.front_mut() {
+            part.ids.retain(|id| !self.items.all[*id].is_settled);
+            if !part.ids.is_empty() {
+                return true;
+            }
+            self.parts.pop_front();
+        }
+        false
     }
 
     /// Sends the next parts once.
@@ -220,11 +224,7 @@ impl<'a> Search<'a> {
         let mut parts: Vec<Part> = Vec::new();
         let mut series = HashSet::new();
         let mut moments = HashSet::new();
-        let count = if self.failing.is_active() {
-            1
-        } else {
-            REQUESTS_MAX
-        };
+        let count = if self.has_failed { 1 } else { REQUESTS_MAX };
         while parts.len() < count && self.has_next_part() {
             let all = &self.items.all;
             let items = || self.parts[0].ids.iter().map(|id| &all[*id]);
@@ -251,17 +251,15 @@ impl<'a> Search<'a> {
         match answer {
             Sent::Taken => self.handle_taken(part).await,
             Sent::Refused(refused) => self.handle_refused(part, &refused).await?,
-            Sent::Failed(failure) => self.handle_failed(part, &failure).await?,
+            Sent::Failed(failure) => self.handle_failed(part, &failure),
         }
         Ok(())
     }
 
     async fn handle_taken(&mut self, part: Part) {
         self.taken(&part.ids).await;
-        let piece = &self.items.record(0).piece;
-        self.delivery
-            .note_success(piece, part.ids.len(), part.failures);
         let size = &self.delivery.client.size;
+        size.taken(part.ids.len());
         let Some(split) = part.split.map(|index| &mut self.splits[index]) else {
             return;
         };
@@ -273,6 +271,19 @@ impl<'a> Search<'a> {
         }
     }
 
+    fn handle_failed(&mut self, part: Part, failure: &Failure) {
+        self.has_failed = true;
+        if failure.may_be_size() && self.unanswered.last() != Some(&part.ids) {
+            self.unanswered.push(part.ids.clone());
+        }
+        if part.ids.len() > 1 && self.delivery.is_to_halve(self.tries, failure) {
+            self.split(&part, in_order(&part.ids), Cause::Other);
+        } else {
+            self.parts.push_front(part);
+        }
+        self.delivery.back_off(self.tries, failure);
+    }
+
     async fn handle_refused(&mut self, part: Part, refused: &Refused) -> Result<(), Closing> {
         let is_too_large = refused.reason == Rejection::TooLarge && part.ids.len() > 1;
         let late_scrapes = self.scrapes_behind_marks(&part.ids, refused);
@@ -281,27 +292,25 @@ impl<'a> Search<'a> {
             // The other items go back to the lane, which sends them together.
             self.parts.clear();
         } else if part.is_known() && self.may_have_other_slots(&part, refused) {
-            let halves = self.divide_by(&part.ids, |item| item.time_ms as u64, 2);
-            self.split(&part, halves.unwrap_or_default(), Cause::Refusal);
+            let halves = self.divide_by(&part.ids, |item| item.time_ms as u64);
+            self.split(&part, halves.unwrap_or_default(), Cause::Other);
         } else if !refused.is_worth_splitting() || part.is_known() && !is_too_large {
             self.give_up(&part.ids, refused).await;
         } else if part.ids.len() == 1 {
             self.give_up_culprit(part.ids[0], refused).await;
         } else if is_too_large {
-            self.split(&part, in_order(&part.ids, 2), Cause::TooLarge);
+            self.split(&part, in_order(&part.ids), Cause::TooLarge);
         } else if part.group == Group::Ordinary
             && let Some(rest) = self.skip_duplicate(&part.ids, refused).await?
         {
             self.parts.push_front(Part::new(part.ids, rest));
         } else if self.may_be_repeated(&part.ids, refused) {
-            self.skip_stored(&part.ids).await?;
+            self.skip_stored().await?;
             self.parts.push_front(Part::new(part.ids, part.group));
         } else if part.group == Group::Ordinary && self.may_be_overtaken(&part.ids, refused) {
             self.skip_late(part).await?;
         } else {
-            let halves = self.divide(&part.ids, 2);
-            let halves = halves.unwrap_or_else(|| in_order(&part.ids, 2));
-            self.split(&part, halves, Cause::Refusal);
+            self.split(&part, self.halves(&part.ids), Cause::Other);
         }
         Ok(())
     }
@@ -326,7 +335,6 @@ impl<'a> Search<'a> {
     fn split(&mut self, whole: &Part, parts: Vec<Vec<usize>>, cause: Cause) {
         self.splits.push(Split {
             cause,
-            time: Instant::now(),
             parts_left: parts.len(),
             largest_items: parts.iter().map(Vec::len).max().unwrap_or(1),
         });
@@ -338,32 +346,29 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Divides the items into at most `count` parts. Returns `None` if they are all of one series and moment.
-    fn divide(&self, ids: &[usize], count: usize) -> Option<Vec<Vec<usize>>> {
-        let mut keys = SPLIT_KEYS.iter();
-        keys.find_map(|key| self.divide_by(ids, *key, count))
+    /// Halves the items so that those of one moment, source, kind or series stay together, as far as possible.
+    fn halves(&self, ids: &[usize]) -> Vec<Vec<usize>> {
+        let halves = SPLIT_KEYS.iter().find_map(|key| self.divide_by(ids, *key));
+        halves.unwrap_or_else(|| in_order(ids))
     }
 
-    /// Gives each part an equal share of the keys. The parts keep the order, in which bad items are often neighbours.
+    /// Gives each half an equal share of the keys. The halves keep the order, in which bad items are often neighbours.
     /// Returns `None` if there is only one key.
-    fn divide_by(
-        &self,
-        ids: &[usize],
-        key: fn(&Item) -> u64,
-        count: usize,
-    ) -> Option<Vec<Vec<usize>>> {
+    fn divide_by(&self, ids: &[usize], key: fn(&Item) -> u64) -> Option<Vec<Vec<usize>>> {
         let key = |id: &usize| key(&self.items.all[*id]);
         let mut ranks = HashMap::new();
         for id in ids {
             let next = ranks.len();
             ranks.entry(key(id)).or_insert(next);
         }
-        let count = count.min(ranks.len());
-        let mut parts = vec![Vec::new(); count];
-        for id in ids {
-            parts[((ranks[&key(id)] + 1) * count - 1) / ranks.len()].push(*id);
-        }
-        (count > 1).then_some(parts)
+        let (first, second) = ids.iter().partition(|id| ranks[&key(id)] < ranks.len() / 2);
+        (ranks.len() > 1).then(|| vec![first, second])
+    }
+
+    /// Notes that the endpoint has taken or refused these items, which ends the back-off.
+    async fn settle(&mut self, ids: &[usize]) {
+        self.items.settle(ids).await;
+        self.delivery.reset(self.tries, &self.items.record(0).piece);
     }
 
     async fn taken(&mut self, ids: &[usize]) {
@@ -389,10 +394,10 @@ impl<'a> Search<'a> {
     }
 }
 
-/// Divides the items into at most `count` parts, of which each has later items than the one before.
-fn in_order(ids: &[usize], count: usize) -> Vec<Vec<usize>> {
-    let parts = ids.rchunks(ids.len().div_ceil(count).max(1));
-    parts.rev().map(Vec::from).collect()
+/// Halves two or more items so that the second half has the later ones.
+fn in_order(ids: &[usize]) -> Vec<Vec<usize>> {
+    let (first, second) = ids.split_at(ids.len() / 2);
+    vec![first.to_vec(), second.to_vec()]
 }
 
 impl Part {

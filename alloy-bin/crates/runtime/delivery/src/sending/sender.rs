@@ -9,14 +9,14 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use super::aside;
 use super::client::{Client, TENANT};
 use super::delivery::Delivery;
 use super::endpoint_status::EndpointStatus;
-use super::queues;
 use super::reader::Reader;
 use crate::wal::endpoint_log::{EndpointLog, Segments};
 use crate::wal::refused::Store;
-use crate::wal::set_aside::SetAside;
+use crate::wal::set_aside::{SetAside, without_prefix};
 use crate::{Clearance, Options, Piece, Policy};
 use alloy_formats::telemetry::{Page, write_metrics};
 use alloy_ownership::internal::lock;
@@ -52,7 +52,7 @@ impl Sender {
         policy: Policy,
     ) -> anyhow::Result<Self> {
         let store = Store::new(&options, &endpoint_log.state());
-        let set_aside = SetAside::open(endpoint_log.clone(), &options, policy)?;
+        let set_aside = SetAside::open(endpoint_log.clone(), &options, policy.segments)?;
         let client = Arc::new(Client::new(&options, store, set_aside));
         Ok(Sender::of(Delivery::new(
             endpoint_log,
@@ -75,6 +75,15 @@ impl Sender {
             is_adopted: true,
             ..Sender::of(delivery)
         }
+    }
+
+    /// Creates the sender of the data that is set aside, which uses the connections of this one.
+    pub(super) fn of_set_aside(&self, log: Arc<EndpointLog>) -> Self {
+        let Delivery { client, policy, .. } = &self.delivery;
+        let options = Arc::new(client.set_aside.options.clone());
+        let mut delivery = Delivery::new(log, client.clone(), options, *policy);
+        delivery.is_aside = true;
+        Sender::of(delivery)
     }
 
     fn of(delivery: Delivery) -> Self {
@@ -128,7 +137,7 @@ impl Sender {
             write_metrics! { page,
                 /// Items that count as sent, of requests that the endpoint stored in part without saying how much it refused.
                 counter("alloy_endpoint_uncertain_items_total") = self.delivery.client.uncertain_items,
-                /// Items that wait apart from the others, because the endpoint keeps failing for their series, stream or tenant.
+                /// Items that wait apart from the others, because the endpoint keeps failing for their tenant, or they are sent again.
                 gauge("alloy_endpoint_set_aside_items") = self.set_aside().items(),
             }
         });
@@ -145,12 +154,12 @@ impl Sender {
         reading.spawn(alloy_system::essential(
             Reader::new(self.clone(), Arc::clone(&lanes)).run(),
         ));
-        if !self.is_adopted {
+        if !self.is_adopted && !self.delivery.is_aside {
             let store = self.delivery.client.store.clone();
             let endpoint_log = self.endpoint_log.clone();
             let maintaining = store.maintain(endpoint_log, self.set_aside().clone());
             reading.spawn(alloy_system::essential(maintaining));
-            lock(&lanes).spawn(alloy_system::essential(queues::run(self.clone())));
+            lock(&lanes).spawn(alloy_system::essential(aside::run(self.clone())));
         }
         Sending {
             log: self.clone(),
@@ -171,6 +180,15 @@ impl Sender {
             files.wait_for_reports();
         }
         delivered.is_ok()
+    }
+
+    /// Returns the piece of a record. If there is none, this is reported, and the record acknowledged.
+    pub(super) async fn piece(&self, record: &Record) -> Option<Piece> {
+        let piece = self.endpoint_log.piece(record).await?;
+        Some(match self.delivery.is_aside {
+            true => without_prefix(piece),
+            false => piece,
+        })
     }
 
     /// Acknowledges a record that another member has adopted.

@@ -14,7 +14,6 @@ use tokio_util::sync::CancellationToken;
 use super::lane::{Lane, Pending};
 use super::sender::Sender;
 use crate::Piece;
-use alloy_formats::telemetry::lane_key;
 use alloy_ownership::internal::lock;
 
 /// Maximum number of records in the shared memory. The log's window is eight times as large.
@@ -136,7 +135,7 @@ impl TenantLanes {
         let index = if is_late {
             self.lanes.len() - 1
         } else {
-            self.index_of(piece.lane)
+            self.log.options.batching.index_of(piece.lane)
         };
         let (lane, last) = &mut self.lanes[index];
         self.deferred.remove(&position);
@@ -176,12 +175,6 @@ impl TenantLanes {
         let mut last = self.lanes.iter().filter_map(|(_, last)| *last);
         self.deferred.is_empty()
             && last.all(|position| self.log.endpoint_log.is_delivered(position))
-    }
-
-    /// Returns the queue for the records of a lane. Records of release 0.1.0 have the same one as their successors,
-    /// whose lane is shared.
-    fn index_of(&self, lane: u64) -> usize {
-        (lane_key(lane) % (self.lanes.len() as u64 - 1)) as usize
     }
 }
 

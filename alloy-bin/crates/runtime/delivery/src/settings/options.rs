@@ -10,6 +10,7 @@ use http::{HeaderMap, Request, Uri};
 
 use crate::Clearance;
 use crate::Piece;
+use alloy_formats::telemetry::lane_key;
 use alloy_formats::{Part, SpliceError};
 use alloy_http::HttpClientOptions;
 
@@ -27,7 +28,7 @@ pub struct Options {
     /// The disk space and the times that the log may use.
     pub log: LogLimits,
     /// The time after which a tenant is set aside, if all its requests fail while the endpoint takes
-    /// those of other tenants. Until then it can delay theirs.
+    /// those of other tenants. Until then it can delay theirs. A member of a cluster sets no tenant aside.
     pub tenant_patience: Duration,
     /// Decides whether this node sends a record that other nodes may send too.
     pub clearance: Option<Arc<dyn Clearance>>,
@@ -215,6 +216,14 @@ impl Options {
     /// The default of `tenant_patience`: long enough for an operator who is watching to fix the
     /// problem.
     pub const TENANT_PATIENCE: Duration = Duration::from_secs(300);
+}
+
+impl Batching {
+    /// Returns the index of the lane for a record's lane key. Records of release 0.1.0 have the same one as their
+    /// successors, whose lane is shared.
+    pub(crate) fn index_of(&self, lane: u64) -> usize {
+        (lane_key(lane) % self.lanes.max(1) as u64) as usize
+    }
 }
 
 impl OnTooManyRequests {

@@ -642,3 +642,32 @@ async fn the_drops_of_an_ha_tracker_are_a_loss_only_in_a_cluster() {
     replica.accept(&full_request).await.unwrap();
     wait_for_count(&replica, |metrics| &metrics.sent_items, 10).await;
 }
+
+/// Only the WAL has a copy.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tenant_that_fails_alone_keeps_its_copy_and_survives_its_member() {
+    let mut world = World::new().await;
+    world.policy = world.policy.with_tenants();
+    world.options.tenant_patience = Duration::ZERO;
+    let store = store::Store::of(&mut world).await;
+    store.refuse(|sample| (sample.tenant == "a").then_some((503, "")));
+    let ([one, _two], [crashing, _sending]) = pair(&world, DEFAULT).await;
+    let of_tenant = |number| Piece {
+        tenant: Some("a".into()),
+        ..record("test", 7, number)
+    };
+    one.outbox.accept(&[0, 1, 2].map(of_tenant)).await.unwrap();
+    store.gets(5).await;
+    one.accept(8, 0..1).await;
+    store.has(1).await;
+    store.gets(store.requests() + 10).await;
+    assert_eq!(one.outbox.sender.set_aside().items(), 0);
+    one.is_copied().await;
+    one.crash(crashing).await;
+    store.refuse(|_| None);
+    let is_stored = async || {
+        let of_tenant = store.stored().into_iter().filter(|one| one.tenant == "a");
+        (of_tenant.count() == 3).then_some(())
+    };
+    eventually("the other member sends the copy", is_stored).await;
+}

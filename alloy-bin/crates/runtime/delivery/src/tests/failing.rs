@@ -148,9 +148,10 @@ async fn a_dead_shard_loses_nothing_and_each_failure_is_followed_by_a_wait() {
         (store.failures() >= 120).then_some(())
     })
     .await;
-    // The lanes share the back-off, which takes 15 ms on average. Two requests follow it at most.
+    // The lanes share the back-off, which takes 15 ms on average.
     let waits = began.elapsed().as_millis() as usize / 15;
-    assert!(store.failures() <= 2 * waits + 10, "{waits} waits");
+    assert!(store.failures() <= waits + 20, "{waits} waits");
+    assert_eq!(store.stored(), [], "nothing overtakes the oldest request");
     store.refuse(|_| None);
     store.has(4 * 1200).await;
     sending.stop().await;
@@ -160,7 +161,7 @@ async fn a_dead_shard_loses_nothing_and_each_failure_is_followed_by_a_wait() {
 
 #[tokio::test]
 async fn random_failures_do_not_shrink_the_requests() {
-    for (percent, requests_max) in [(10, 44), (30, 60), (50, 80), (90, 160)] {
+    for percent in [10, 30, 50, 90] {
         let (_world, store, outbox) = start_series(|options| {
             options.retry.max_backoff = Duration::from_millis(2);
         })
@@ -174,29 +175,9 @@ async fn random_failures_do_not_shrink_the_requests() {
         sending.stop().await;
         store.assert_order();
         let taken = store.requests() - store.failures();
-        assert!(taken <= requests_max, "{percent} %: {taken} instead of 40");
+        assert!(taken <= 44, "{percent} %: {taken} instead of 40");
         assert_eq!(count(&outbox.figures().rejected_items), 0);
     }
-}
-
-#[tokio::test]
-async fn random_failures_do_not_send_the_search_for_a_bad_series_astray() {
-    let (_world, store, outbox) = start_series(|options| {
-        options.retry.max_backoff = Duration::from_millis(2);
-    })
-    .await;
-    let mut random = Random::new(1);
-    store.check_order();
-    store.fail(move |_| random.below(100) < 60);
-    store.refuse(|sample| {
-        (sample.time >= 40 && sample.metric == "a" && sample.index == 0).then_some((500, ""))
-    });
-    outbox.accept(&scrapes(7, 0..80)).await.unwrap();
-    let sending = send(&outbox);
-    store.has(8000 - 40).await;
-    sending.stop().await;
-    let taken = store.requests() - store.failures();
-    assert!(taken <= 60, "{taken} instead of 20");
 }
 
 /// Small parts would pass such a limit all the time, and each of them would end the back-off.
@@ -219,17 +200,39 @@ async fn a_limit_of_samples_per_second_is_not_answered_with_small_requests() {
 }
 
 #[tokio::test]
-async fn a_hidden_limit_of_size_is_learned() {
-    let (_world, store, outbox) = start_series(|_| ()).await;
-    store.check_order();
-    store.fail(|samples| samples > 120);
-    outbox.accept(&scrapes(7, 0..200)).await.unwrap();
-    let sending = send(&outbox);
-    store.has(20_000).await;
-    sending.stop().await;
-    store.assert_order();
-    assert!(store.failures() < 20, "{}", store.failures());
-    assert!(store.requests() < 250, "{}", store.requests());
+async fn a_request_that_stays_above_a_rate_limit_is_halved_and_its_size_is_learned() {
+    for status in [429, 504] {
+        let (_world, store, outbox) = start_series(|_| ()).await;
+        store.check_order();
+        store.fail_with(status, |samples| samples > 120);
+        outbox.accept(&scrapes(7, 0..200)).await.unwrap();
+        let sending = send(&outbox);
+        store.has(20_000).await;
+        sending.stop().await;
+        store.assert_order();
+        assert!(store.failures() < 60, "{}", store.failures());
+        assert!(store.requests() < 300, "{}", store.requests());
+    }
+}
+
+#[tokio::test]
+async fn a_request_that_times_out_is_halved_at_once() {
+    for checks_order in [false, true] {
+        let (_world, store, outbox) =
+            start_series(|options| options.endpoint.timeout = Duration::from_secs(2)).await;
+        store.time_out_above(200);
+        if checks_order {
+            store.check_order();
+        }
+        let sending = send(&outbox);
+        tokio::task::yield_now().await;
+        outbox.accept(&scrapes(7, 0..4)).await.unwrap();
+        wait_for_count(&outbox, |metrics| &metrics.sent_items, 400).await;
+        sending.stop().await;
+        let copies = if checks_order { 1 } else { 2 };
+        assert_eq!(store.stored().len(), copies * 400);
+        assert!(store.requests() <= 6, "{}", store.requests());
+    }
 }
 
 #[tokio::test]

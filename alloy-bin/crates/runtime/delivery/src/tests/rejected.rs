@@ -96,11 +96,7 @@ async fn what_is_refused_whatever_it_is_waits_until_the_endpoint_takes_it() {
         let sending = send(&outbox);
         let counts = world.counts(|counts| counts.samples == 10).await;
         sending.stop().await;
-        assert_eq!(
-            counts.requests,
-            3 + 1 + 5,
-            "{status}: the whole three times, its first item, and five parts"
-        );
+        assert_eq!(counts.requests, 3 + 1, "{status}: it is repeated whole");
         assert_eq!(
             arrived(&world.receiver, 7),
             Vec::from_iter(0..10),
@@ -251,8 +247,8 @@ async fn a_request_that_exceeds_the_burst_is_sent_in_parts() {
     );
     assert_eq!(
         counts.requests,
-        6 + 1 + 8 + 1,
-        "the first item, eight parts, and what was behind them"
+        6 + 2 + 1,
+        "the halves, and what was behind them"
     );
     assert_eq!(count(&outbox.figures().rejected_items), 0);
 }

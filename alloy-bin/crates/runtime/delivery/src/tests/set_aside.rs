@@ -1,4 +1,4 @@
-//! Tests of series and tenants that keep failing while the endpoint takes others.
+//! Tests of tenants that keep failing while the endpoint takes others, and of the series that 0.4.0 has set aside.
 
 use std::ops::Range;
 
@@ -7,10 +7,11 @@ use alloy_system::{Account, Flow};
 use super::store::{Store, page};
 use super::*;
 use crate::internal::{SetAsideFolder, SetAsideRequest};
+use crate::wal::endpoint_log::Segments;
 
 const METRICS: [&str; 4] = ["up", "a", "b", "c"];
 
-/// An outbox of remote write. Each scrape has twelve series, of which the store does not take one.
+/// An outbox of remote write. Each scrape has twelve series, and the store does not take those of the tenant `a`.
 struct Setup {
     world: World,
     store: Store,
@@ -24,12 +25,11 @@ impl Setup {
         world.policy = Policy::default().with_series().with_tenants();
         world.options.batching.max_items = 1000;
         world.options.batching.deadline = Duration::ZERO;
+        world.options.tenant_patience = Duration::ZERO;
         prepare(&mut world.options);
         let store = Store::of(&mut world).await;
         store.check_order();
-        store.refuse(|sample| {
-            (sample.metric == "b" && sample.index == 1).then_some((500, "no way"))
-        });
+        store.refuse(|sample| (sample.tenant == "a").then_some((500, "no way")));
         let account = Account::new("test".into(), Flow::Stores);
         let outbox = account.scope(world.open()).await;
         Setup {
@@ -47,6 +47,37 @@ impl Setup {
     async fn scrape(&self, times: Range<i64>) {
         let pieces = Vec::from_iter(times.map(|time| page(7, time, &METRICS, 3)));
         self.outbox.accept(&pieces).await.unwrap();
+    }
+
+    async fn scrape_tenant(&self, times: Range<i64>) {
+        let pieces = Vec::from_iter(times.map(|time| of_tenant(page(7, time, &METRICS, 3))));
+        self.outbox.accept(&pieces).await.unwrap();
+    }
+
+    /// Lets two scrapes of the tenant fail, and then shows that the endpoint takes other data.
+    async fn set_tenant_aside(&self) {
+        self.scrape_tenant(0..2).await;
+        self.store.gets(10).await;
+        assert_eq!(self.outbox.log().lag_records, 2, "this may be an outage");
+        self.scrape(0..1).await;
+        self.has_aside(24).await;
+    }
+
+    /// Starts anew with this data set aside. Each piece has its level.
+    async fn upgrade(mut self, records: impl IntoIterator<Item = (u8, Piece)>) -> Self {
+        drop(self.outbox);
+        let options = &self.world.options;
+        let folder = SetAsideFolder::of_log(&options.directory);
+        let log = EndpointLog::open(folder.path(), "a", &options.log, None, Segments::Plain);
+        let log = log.unwrap();
+        for (level, piece) in records {
+            let body = [&[level][..], b"the hash", &piece.body].concat().into();
+            log.accept(&[Piece { body, ..piece }]).await.unwrap();
+        }
+        log.close().await;
+        drop(log);
+        self.outbox = self.account.scope(self.world.open()).await;
+        self
     }
 
     /// Waits until the endpoint's own log is empty, and this number of items is set aside.
@@ -76,236 +107,134 @@ impl Setup {
     }
 }
 
-#[tokio::test]
-async fn a_failing_series_waits_in_order_through_a_restart_and_stops_no_other() {
-    let mut setup = Setup::new(|_| ()).await;
-    let sending = setup.send();
-    setup.scrape(0..5).await;
-    setup.has_aside(5).await;
-    let problem = eventually("it is named", async || setup.problem()).await;
-    assert!(
-        problem.contains("500 Internal Server Error: no way"),
-        "{problem}"
-    );
-    assert!(problem.contains(r#"index="1""#), "{problem}");
-    assert!(!setup.outbox.sender.endpoint_status().is_away());
-    sending.crash().await;
-    drop(setup.outbox);
-
-    setup.outbox = setup.account.scope(setup.world.open()).await;
-    let sending = setup.send();
-    setup.scrape(5..50).await;
-    setup.has_aside(50).await;
-    assert_eq!(setup.store.stored().len(), 11 * 50);
-    setup.store.refuse(|_| None);
-    setup.scrape(50..60).await;
-    setup.has_aside(0).await;
-    eventually("it is over", async || {
-        setup.problem().is_none().then_some(())
-    })
-    .await;
-    sending.stop().await;
-    assert_eq!(setup.store.stored().len(), 12 * 60);
-    setup.store.assert_order();
-    assert_eq!(setup.account.balance().waiting, 0);
-    assert!(
-        !SetAsideFolder::of_log(&setup.world.options.directory)
-            .path()
-            .exists()
-    );
-}
-
-#[tokio::test]
-async fn a_series_that_is_taken_again_does_not_wait_for_one_that_is_not() {
-    let setup = Setup::new(|_| ()).await;
-    setup
-        .store
-        .refuse(|sample| (sample.metric == "b").then_some((503, "")));
-    let sending = setup.send();
-    setup.scrape(0..20).await;
-    setup.has_aside(3 * 20).await;
-    let rule = |sample: &store::Sample| sample.metric == "b" && sample.index == 0;
-    setup
-        .store
-        .refuse(move |sample| rule(sample).then_some((503, "")));
-    setup.has_aside(20).await;
-    sending.stop().await;
-    assert_eq!(setup.store.stored().len(), 11 * 20);
-}
-
-#[tokio::test]
-async fn a_failing_metric_with_many_series_is_set_aside_as_one() {
-    let setup = Setup::new(|_| ()).await;
-    setup
-        .store
-        .refuse(|sample| (sample.metric == "b").then_some((500, "")));
-    let sending = setup.send();
-    let pieces = [0, 1].map(|time| page(7, time, &METRICS, 120));
-    setup.outbox.accept(&pieces).await.unwrap();
-    setup.has_aside(2 * 120).await;
-    assert_eq!(setup.outbox.sender.set_aside().keys().len(), 1);
-    // One of its series stays bad.
-    let rule = |sample: &store::Sample| sample.metric == "b" && sample.index == 3;
-    setup
-        .store
-        .refuse(move |sample| rule(sample).then_some((500, "")));
-    setup.has_aside(2).await;
-    sending.stop().await;
-    assert_eq!(setup.store.stored().len(), 2 * 479);
-    setup.store.assert_order();
-}
-
-#[tokio::test]
-async fn bad_series_that_come_again_and_again_cost_only_the_first_back_offs() {
-    let setup = Setup::new(|options| {
-        (options.retry.min_backoff, options.retry.max_backoff) = (Duration::from_secs(1), LONG);
-    })
-    .await;
-    setup.store.refuse(|sample| {
-        (sample.metric == "b" && sample.index as i64 == 50 + sample.time).then_some((500, ""))
-    });
-    let sending = setup.send();
-    // With whole back-offs, each of these scrapes would take ten seconds.
-    for time in 0..10 {
-        let piece = page(7, time, &METRICS, 200);
-        setup.outbox.accept(&[piece]).await.unwrap();
+fn of_tenant(piece: Piece) -> Piece {
+    Piece {
+        tenant: Some("a".into()),
+        ..piece
     }
-    setup.store.has(10 * 790).await;
-    sending.crash().await;
 }
 
 #[tokio::test]
-async fn a_bad_series_stops_no_other_after_an_outage_in_which_each_has_failed_alone() {
-    let setup = Setup::new(|options| options.retry.max_backoff = Duration::from_millis(2)).await;
-    setup.store.fail(|_| true);
-    let sending = setup.send();
-    setup.scrape(0..5).await;
-    setup.store.gets(150).await;
-    assert_eq!(setup.outbox.sender.set_aside().items(), 0);
-    setup.store.fail(|_| false);
-    setup.store.has(5 * 11).await;
-    sending.crash().await;
+async fn a_failing_tenant_waits_in_order_through_a_restart_and_stops_no_other() {
+    for status in [403, 429, 503] {
+        let mut setup = Setup::new(|_| ()).await;
+        let rule =
+            move |sample: &store::Sample| (sample.tenant == "a").then_some((status, "no way"));
+        setup.store.refuse(rule);
+        let sending = setup.send();
+        setup.set_tenant_aside().await;
+        let problem = eventually("it is reported", async || setup.problem()).await;
+        assert!(problem.contains(": no way"), "{problem}");
+        sending.crash().await;
+        drop(setup.outbox);
+
+        setup.outbox = setup.account.scope(setup.world.open()).await;
+        let sending = setup.send();
+        setup.scrape_tenant(2..50).await;
+        setup.has_aside(12 * 50).await;
+        setup.store.refuse(|_| None);
+        setup.scrape_tenant(50..60).await;
+        setup.has_aside(0).await;
+        eventually("it is over", async || {
+            setup.problem().is_none().then_some(())
+        })
+        .await;
+        sending.stop().await;
+        assert_eq!(setup.store.stored().len(), 12 * 61, "{status}");
+        setup.store.assert_order();
+        assert_eq!(setup.account.balance().waiting, 0);
+        let folder = SetAsideFolder::of_log(&setup.world.options.directory);
+        assert!(!folder.path().exists());
+    }
 }
 
 #[tokio::test]
-async fn commands_skip_the_first_item_or_drop_all_and_are_counted() {
-    let setup = Setup::new(|_| ()).await;
-    let sending = setup.send();
-    setup.scrape(0..5).await;
-    setup.has_aside(5).await;
-    setup.request(SetAsideRequest::Skip);
-    setup.has_aside(4).await;
-    assert_eq!(setup.lost("other"), 1);
-    setup.request(SetAsideRequest::Drop);
-    setup.has_aside(0).await;
-    assert_eq!(setup.lost("dropped_by_command"), 4);
-    sending.stop().await;
-    assert_eq!(setup.account.balance().waiting, 0);
-}
-
-#[tokio::test]
-async fn the_age_limit_drops_what_is_set_aside_and_counts_it() {
-    let max_age = Some(Duration::from_millis(1500));
-    let setup = Setup::new(|options| options.log.max_age = max_age).await;
-    let sending = setup.send();
-    setup.scrape(0..5).await;
-    eventually("they are too old", async || {
-        (setup.lost("too_old") == 5).then_some(())
-    })
-    .await;
-    setup.has_aside(0).await;
-    sending.stop().await;
-}
-
-#[tokio::test]
-async fn a_series_that_outgrows_the_log_loses_its_oldest_data_and_stops_no_other() {
+async fn a_tenant_that_outgrows_its_queue_makes_its_source_wait_and_loses_nothing() {
     let setup = Setup::new(|options| {
         (options.log.segment_bytes, options.log.max_bytes) = (64 << 10, Some(640 << 10));
+        options.batching.max_items = 4;
     })
     .await;
-    setup
-        .store
-        .refuse(|sample| (sample.lane == 8).then_some((500, "")));
     let sending = setup.send();
-    for time in 0..200 {
-        let filler = large_record(time).body;
-        let mut batch = SampleBatch::new(8);
-        batch.push([("__name__", "bad"), ("lane", "8")], time, 1.0);
-        // The field is unknown to the store, and makes the sample large.
-        let mut plain = alloy_formats::decompress(&piece(&batch, time).body).unwrap();
-        plain.extend([0x7a, 0x80, 0x20]);
-        plain.extend(&filler[..4096]);
-        let body = compress(&plain).into();
-        let pieces = [
-            Piece {
-                body,
-                ..piece(&batch, time)
-            },
-            page(7, time, &["a"], 1),
-        ];
-        bounded(setup.outbox.accept_all(&pieces, true))
-            .await
-            .unwrap();
+    setup.set_tenant_aside().await;
+    let accept = async |time| setup.outbox.accept(&[of_tenant(large_record(time))]).await;
+    let mut time = 0;
+    while setup.outbox.sender.set_aside().has_room() {
+        accept(time).await.unwrap();
+        time += 1;
+        let is_moved = || setup.outbox.log().lag_records == 0;
+        let is_full = || !setup.outbox.sender.set_aside().has_room();
+        eventually("it is moved", async || {
+            (is_moved() || is_full()).then_some(())
+        })
+        .await;
     }
-    setup.store.has(200).await;
-    let set_aside = setup.outbox.sender.set_aside();
-    eventually("it takes half of the log", async || {
-        (set_aside.items() <= 80).then_some(())
-    })
-    .await;
+    while accept(time).await.is_ok() {
+        time += 1;
+    }
+    assert!(setup.outbox.sender.set_aside().state().lag_bytes < 400 << 10);
     setup.store.refuse(|_| None);
     setup.has_aside(0).await;
     sending.stop().await;
-    let stored = setup.store.stored().into_iter();
-    let times = Vec::from_iter(
-        stored
-            .filter(|sample| sample.lane == 8)
-            .map(|sample| sample.time),
-    );
-    let lost = setup.lost("set_aside_full") as i64;
-    assert!((120..=140).contains(&lost), "{lost}");
-    assert_eq!(times, Vec::from_iter(lost..200));
+    assert_eq!(setup.store.stored().len() as i64, 36 + 2 * time);
+    setup.store.assert_order();
 }
 
 #[tokio::test]
-async fn a_tenant_that_fails_alone_is_set_aside_and_loses_nothing() {
-    for status in [403, 429, 503] {
-        let setup = Setup::new(|options| options.tenant_patience = Duration::ZERO).await;
+async fn a_command_drops_all_that_is_set_aside_and_counts_it() {
+    let setup = Setup::new(|_| ()).await;
+    let sending = setup.send();
+    setup.set_tenant_aside().await;
+    setup.request(SetAsideRequest::Drop);
+    setup.has_aside(0).await;
+    assert_eq!(setup.lost("dropped_by_command"), 24);
+    sending.stop().await;
+    assert_eq!(setup.account.balance().waiting, 0);
+}
+
+#[tokio::test]
+async fn the_data_of_a_member_that_leaves_goes_back_into_its_log() {
+    let setup = Setup::new(|_| ()).await;
+    let sending = setup.send();
+    setup.set_tenant_aside().await;
+    setup.outbox.sender.set_aside().dissolve().await;
+    assert_eq!(setup.outbox.log().lag_records, 2);
+    assert_eq!(setup.outbox.undelivered_records(), 2);
+    setup.store.refuse(|_| None);
+    setup.has_aside(0).await;
+    sending.stop().await;
+    assert_eq!(count(&setup.outbox.figures().sent_items), 36);
+    setup.store.assert_order();
+}
+
+/// That version moved the oldest items of a tenant to a metric's queue, and those of a metric to a series' queue.
+#[tokio::test]
+async fn the_series_that_0_4_0_has_set_aside_are_delivered_before_their_later_samples() {
+    for has_tenants in [false, true] {
+        let mut setup = Setup::new(|options| options.batching.lanes = 2).await;
+        setup.world.policy.has_tenants = has_tenants;
+        let levels = [(1, 40..50), (2, 20..40), (3, 0..20)];
+        let records = levels
+            .into_iter()
+            .flat_map(|(level, times)| times.map(move |time| (level, page(7, time, &["b"], 1))));
+        let setup = setup.upgrade(records).await;
+        assert_eq!(setup.outbox.sender.set_aside().items(), 50);
+        let is_old = |sample: &store::Sample| sample.lane == 7 && sample.time < 10;
         setup
             .store
-            .refuse(move |sample| (sample.tenant == "a").then_some((status, "")));
+            .refuse(move |sample| is_old(sample).then_some((503, "")));
+        setup.scrape(50..60).await;
+        let other_lane = [page(8, 0, &["a"], 1)];
+        setup.outbox.accept(&other_lane).await.unwrap();
         let sending = setup.send();
-        let of_tenant = |time| Piece {
-            tenant: Some("a".into()),
-            ..page(7, time, &METRICS, 3)
-        };
-        setup.outbox.accept(&[0, 1].map(of_tenant)).await.unwrap();
-        setup.store.gets(10).await;
-        assert_eq!(setup.outbox.log().lag_records, 2, "this may be an outage");
-        setup.scrape(0..1).await;
-        setup.has_aside(24).await;
-        setup.outbox.accept(&[of_tenant(2)]).await.unwrap();
-        setup.has_aside(36).await;
+        eventually("it is reported", async || setup.problem()).await;
+        setup.store.has(1).await;
+        assert_eq!(setup.store.stored().len(), 1, "only the other lane goes on");
         setup.store.refuse(|_| None);
         setup.has_aside(0).await;
         sending.stop().await;
-        assert_eq!(setup.store.stored().len(), 48, "{status}");
+        assert_eq!(setup.store.stored().len(), 1 + 50 + 12 * 10);
         setup.store.assert_order();
+        assert_eq!(count(&setup.outbox.figures().rejected_items), 0);
     }
-}
-
-#[tokio::test]
-async fn the_queues_of_a_member_that_leaves_go_back_into_its_log() {
-    let setup = Setup::new(|_| ()).await;
-    let sending = setup.send();
-    setup.scrape(0..5).await;
-    setup.has_aside(5).await;
-    setup.outbox.sender.set_aside().dissolve().await;
-    assert_eq!(setup.outbox.log().lag_records, 5);
-    assert_eq!(setup.outbox.undelivered_records(), 5);
-    setup.store.refuse(|_| None);
-    setup.has_aside(0).await;
-    sending.stop().await;
-    assert_eq!(count(&setup.outbox.figures().sent_items), 60);
-    setup.store.assert_order();
 }

@@ -49,6 +49,8 @@ struct State {
     newest: Option<HashMap<Sample, i64>>,
     /// The next requests that are stored, and get 504.
     answers_to_lose: usize,
+    /// A request with more samples is stored, and gets no answer.
+    samples_in_time: Option<usize>,
     /// The status, the text and the header of written samples of every answer.
     written: Option<(u16, &'static str, u64)>,
     requests: usize,
@@ -101,6 +103,10 @@ impl Store {
 
     pub(super) fn lose_answers(&self, count: usize) {
         self.0.handler().0.lock().unwrap().answers_to_lose = count;
+    }
+
+    pub(super) fn time_out_above(&self, samples: usize) {
+        self.0.handler().0.lock().unwrap().samples_in_time = Some(samples);
     }
 
     pub(super) fn answer_with_written(&self, status: u16, text: &'static str, written: u64) {
@@ -187,38 +193,51 @@ impl Handler for Shared {
                 time: sample.timestamp,
             }));
         }
-        let mut state = self.0.lock().unwrap();
-        state.requests += 1;
-        if !state.requests.is_multiple_of(state.period.max(1)) {
-            return Ok(answer(503, ""));
+        let (response, is_in_time) = {
+            let mut state = self.0.lock().unwrap();
+            let is_in_time = samples.len() <= state.samples_in_time.unwrap_or(usize::MAX);
+            (state.answer(samples), is_in_time)
+        };
+        if !is_in_time {
+            std::future::pending().await
         }
-        if let Some((status, fails)) = &mut state.failure
+        Ok(response)
+    }
+}
+
+impl State {
+    fn answer(&mut self, mut samples: Vec<Sample>) -> Response<Body> {
+        self.requests += 1;
+        if !self.requests.is_multiple_of(self.period.max(1)) {
+            return answer(503, "");
+        }
+        if let Some((status, fails)) = &mut self.failure
             && fails(samples.len())
         {
-            return Ok(answer(*status, ""));
+            return answer(*status, "");
         }
-        if let Some((status, text)) = state
+        if let Some((status, text)) = self
             .rule
             .as_mut()
             .and_then(|rule| samples.iter().find_map(rule))
         {
-            return Ok(answer(status, text));
+            return answer(status, text);
         }
-        if let Some(newest) = &mut state.newest {
+        if let Some(newest) = &mut self.newest {
             let is_late = |sample: &Sample| newest.get(&sample.series()) > Some(&sample.time);
             if samples.iter().any(is_late) {
-                return Ok(answer(400, "out of order sample"));
+                return answer(400, "out of order sample");
             }
             samples
                 .retain(|sample| newest.insert(sample.series(), sample.time) != Some(sample.time));
         }
-        state.stored.extend(samples);
-        if state.answers_to_lose > 0 {
-            state.answers_to_lose -= 1;
-            return Ok(answer(504, ""));
+        self.stored.extend(samples);
+        if self.answers_to_lose > 0 {
+            self.answers_to_lose -= 1;
+            return answer(504, "");
         }
-        state.taken += 1;
-        Ok(answer(204, ""))
+        self.taken += 1;
+        answer(204, "")
     }
 }
 

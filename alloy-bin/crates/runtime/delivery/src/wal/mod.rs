@@ -6,7 +6,7 @@
 //! | `bases.rs` | the series that many records have, and how long the log keeps them |
 //! | `prepared_bases.rs` | the bases that a sender needs again and again while it is behind |
 //! | `refused.rs` | keeps the data that was given up |
-//! | `set_aside.rs` | the queues of series, streams and tenants that keep failing |
+//! | `set_aside.rs` | the log of tenants that keep failing, and of refused data that is sent again |
 //! | `copies.rs` | finds the copy of a damaged base |
 //! | `flusher.rs` | the thread that writes, syncs and cleans up the log, also while the disk is full |
 //! | `record.rs` | one record of the log: a small header and a ready-to-send piece of a request body |

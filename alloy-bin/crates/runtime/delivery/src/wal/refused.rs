@@ -21,7 +21,7 @@ pub use self::entry::Entry;
 #[doc(hidden)]
 pub use self::folder::{RefusedFolder, Selection};
 use crate::wal::endpoint_log::EndpointLog;
-use crate::wal::set_aside::{Key, Level, SetAside};
+use crate::wal::set_aside::{Level, SetAside};
 use crate::{LogState, Options, Piece};
 use alloy_ownership::internal::timeouts::HEALTH_INTERVAL;
 use alloy_system::{Condition, Fault, report};
@@ -131,11 +131,8 @@ impl Store {
                 continue;
             }
             items += chosen.iter().map(Entry::items).sum::<u64>();
-            let mut pieces = Vec::new();
-            for piece in chosen.into_iter().flat_map(|entry| entry.pieces) {
-                pieces.push((Key::new(Level::Resent, set_aside.scope(&piece), 0), piece));
-            }
-            self.hand_over(pieces, log, set_aside).await;
+            let pieces = chosen.into_iter().flat_map(|entry| entry.pieces);
+            self.hand_over(pieces.collect(), log, set_aside).await;
             self.with_files(move |store, files| store.replace(files, number, &rest))
                 .await?;
         }
@@ -144,14 +141,16 @@ impl Store {
             .await
     }
 
-    /// Stores the pieces in their queue durably. They leave room for the series that are set aside.
+    /// Stores the pieces in their queue durably, and waits while that is full.
     async fn hand_over(
         self: &Arc<Self>,
-        mut pieces: Vec<(Key, Piece)>,
+        mut pieces: Vec<Piece>,
         log: &EndpointLog,
         set_aside: &Arc<SetAside>,
     ) {
-        while !set_aside.has_spare_room() || set_aside.append(&mut pieces, None).await.is_err() {
+        while !set_aside.has_room()
+            || (set_aside.append(Level::Resent, &mut pieces, None).await).is_err()
+        {
             self.set_room(&log.state());
             self.with_files(|store, files| store.make_room(files, 0))
                 .await;

@@ -1,162 +1,102 @@
-//! The data of an endpoint that waits apart from the rest: series, streams and tenants that keep failing, and refused
-//! data that is sent again. Each has a queue. All queues share one log in the folder `set-aside` of the endpoint's log.
+//! The data of an endpoint that waits apart from the rest: tenants that keep failing, refused data that is sent again,
+//! and the series and streams that version 0.4.0 has set aside. It has a log of its own, in the folder `set-aside` of
+//! the endpoint's log. `set_aside/requests.rs` has the files with which a command asks the agent.
 //!
-//! A record is one of `record.rs`, whose body begins with the key of its queue:
+//! A record is one of `record.rs`, whose body has a prefix. Only version 0.4.0 reads the hash.
 //!
 //! ```text
-//! | level u8 | hash u64, little-endian | body ...
+//! | level u8 | hash of the tenant and the backend u64, little-endian | body ...
 //! ```
-//! IMPORTANT: the hashes of series and streams are stored, so they must stay the same in later versions.
-//!
-//! | file | content |
-//! | --- | --- |
-//! | `set_aside/limits.rs` | the records that are dropped |
-//! | `set_aside/names.rs` | the names of the queues |
-//! | `set_aside/requests.rs` | the files with which a command asks the agent |
 
-mod limits;
-mod names;
 mod requests;
 
-use std::collections::{HashMap, HashSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::cmp::Reverse;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use alloy_wal::{Item, Position, Record};
-use bytes::{Buf as _, BufMut as _, Bytes};
-use tokio::sync::{Mutex as AsyncMutex, Notify};
+use alloy_wal::{Item, Position};
+use bytes::BufMut as _;
+use tokio::sync::Mutex as AsyncMutex;
 use twox_hash::XxHash3_64;
 
-use self::limits::Limits;
 #[doc(hidden)]
 pub use self::requests::{SetAsideFolder, SetAsideRequest};
-use super::endpoint_log::{EndpointLog, first_group, now_ms};
-use crate::settings::policy::Protocol;
-use crate::{Error, LogLimits, LogState, Options, Piece, Policy};
-use alloy_system::Reason;
+use super::endpoint_log::{EndpointLog, Segments, first_group};
+use crate::{Error, LogState, Options, Piece};
+use alloy_ownership::internal::lock;
 
-/// The most queues of an endpoint, each with a task. If more series fail, everything waits.
-const QUEUES_MAX: usize = 1000;
+const PREFIX_BYTES: usize = 9;
+/// The most records from the oldest one that waits. The reader needs about 30 bytes of memory for each.
+const RECORDS_MAX: u64 = 1 << 20;
+/// The window of the log. A tenant may be any number of records ahead of another.
+const WINDOW: u64 = u64::MAX / 2;
 
-/// The reach of a queue. Items move only to a queue of a later level, which keeps their order.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+/// The reason why a record is set aside. Version 0.4.0 also wrote 2 for a metric and 3 for a series or stream. Of the
+/// levels 1 to 3, a higher one has the older items of a series.
+#[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Level {
-    /// The items are not set aside.
-    Lane = 0,
     Tenant = 1,
-    /// A metric of one target or service, or the spans of a service.
-    Kind = 2,
-    /// A series, stream or trace.
-    Series = 3,
-    /// Refused data that is sent again. No other data waits behind it.
+    /// Refused data that is sent again. No data of the endpoint's own log waits behind it.
     Resent = 4,
 }
 
-/// The name of a queue.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Key(Level, u64);
+/// A tenant, and the index of one of its lanes.
+type LaneName = (Option<Arc<str>>, usize);
 
-/// The queues of one endpoint.
+/// The data of one endpoint that is set aside.
 pub(crate) struct SetAside {
     own: Arc<EndpointLog>,
-    options: Options,
-    policy: Policy,
+    /// The options with which the log is opened and sent.
+    pub(crate) options: Options,
+    segments: Segments,
     /// The log is created for the first record.
     log: OnceLock<Arc<EndpointLog>>,
-    /// Locked from the write of records until they are in their queues.
+    /// The records of the levels 3 and 2, in the order in which they are sent. They come before all others.
+    pub(crate) first_records: Vec<Position>,
+    /// Locked while records are added, or go back into the endpoint's own log.
     appending: AsyncMutex<()>,
     state: Mutex<State>,
-    /// Notified when a queue has got records.
-    pub(crate) changed: Notify,
 }
 
 #[derive(Default)]
 struct State {
-    queues: HashMap<Key, Queue>,
-    limits: Limits,
+    /// The record of each lane that is sent last.
+    last_records: HashMap<LaneName, Position>,
+    /// A command has dropped the records before this position.
+    dropped_end: Position,
     /// True after the records have gone back into the endpoint's own log.
     is_closed: bool,
 }
 
-#[derive(Default)]
-struct Queue {
-    /// The position and the number of items of each record.
-    records: VecDeque<(Position, u32)>,
-    /// The task of the queue has read the records before this position.
-    read_end: Position,
-    /// The target of the samples, or 0. `None`: there are several.
-    source: Option<u64>,
-    name: String,
-    /// The endpoint's last answer.
-    why: String,
-    is_to_skip: bool,
-}
-
-impl Key {
-    pub(crate) fn new(level: Level, scope: u64, hash: u64) -> Self {
-        Key(level, scope.wrapping_add(hash))
-    }
-
-    pub(crate) fn level(self) -> Level {
-        self.0
-    }
-
-    fn wrap(self, piece: Piece) -> Piece {
-        let mut body = vec![self.0 as u8];
-        body.put_u64_le(self.1);
-        body.extend_from_slice(&piece.body);
-        Piece {
-            body: body.into(),
-            // No other member sends these lines any more.
-            origin: None,
-            ..piece
-        }
-    }
-
-    fn unwrap_record(record: &Bytes) -> Option<(Key, Piece)> {
-        let (mut piece, _) = Piece::decode(record)?;
-        let number = piece.body.try_get_u8().ok()?;
-        let levels = [Level::Tenant, Level::Kind, Level::Series, Level::Resent];
-        let level = levels.into_iter().find(|level| *level as u8 == number)?;
-        Some((Key(level, piece.body.try_get_u64_le().ok()?), piece))
-    }
-}
-
 impl SetAside {
-    /// Finds the queues that an earlier run has left.
+    /// Finds the records that an earlier run has left.
     pub(crate) fn open(
         own: Arc<EndpointLog>,
         options: &Options,
-        policy: Policy,
+        segments: Segments,
     ) -> anyhow::Result<Self> {
-        let set_aside = SetAside {
+        let mut options = options.clone();
+        options.directory = SetAsideFolder::of_log(&options.directory).path().into();
+        options.clearance = None;
+        options.batching.form.with_points = None;
+        options.batching.deadline = Duration::ZERO;
+        options.log.max_bytes = Some(own.state().limit_bytes);
+        // A lane waits for each sync.
+        options.log.sync_interval = Duration::ZERO;
+        let mut set_aside = SetAside {
             own,
-            options: options.clone(),
-            policy,
+            options,
+            segments,
             log: OnceLock::new(),
+            first_records: Vec::new(),
             appending: AsyncMutex::default(),
             state: Mutex::default(),
-            changed: Notify::new(),
         };
-        if set_aside.folder().path().exists() {
-            let log = set_aside.open_log()?;
-            let mut next = log.next_to_send(0);
-            while next < log.written_end() {
-                for item in log.read_now(next)? {
-                    next = item.next();
-                    match item {
-                        Item::Record(record) if log.is_delivered(record.position) => {}
-                        Item::Record(record) => set_aside.found(&log, &record),
-                        Item::Gap(gap) => log.lost(gap),
-                    }
-                }
-            }
+        if set_aside.options.directory.exists() {
+            set_aside.find_records()?;
         }
         Ok(set_aside)
-    }
-
-    pub(crate) fn folder(&self) -> SetAsideFolder {
-        SetAsideFolder::of_log(&self.options.directory)
     }
 
     pub(crate) fn log(&self) -> Option<&Arc<EndpointLog>> {
@@ -167,43 +107,33 @@ impl SetAside {
         self.log().map(|log| log.state()).unwrap_or_default()
     }
 
-    /// Returns the hash of a piece's tenant and backend. Items of different scopes never share a queue.
-    pub(crate) fn scope(&self, piece: &Piece) -> u64 {
-        let has_backends = self.options.endpoint.backends.is_some();
-        let tenant = piece.tenant.as_deref().unwrap_or_default();
-        XxHash3_64::oneshot_with_seed(if has_backends { piece.lane } else { 0 }, tenant.as_bytes())
+    /// Returns the number of items that wait.
+    pub(crate) fn items(&self) -> u64 {
+        self.log().map_or(0, |log| log.account.unsettled())
     }
 
-    /// Returns the queues behind which the items of this level have to wait.
-    pub(crate) fn keys_below(&self, level: Level) -> HashSet<Key> {
-        let state = self.lock();
-        let keys = state.below(level).map(|(key, _)| *key);
-        keys.collect()
+    /// Returns true if older data of the piece's lane waits here.
+    pub(crate) fn precedes(&self, piece: &Piece) -> bool {
+        let Some(log) = self.log() else { return false };
+        let state = lock(&self.state);
+        let last = state.last_records.get(&self.lane_of(piece));
+        !state.is_closed && last.is_some_and(|position| !log.is_delivered(*position))
     }
 
-    /// Returns true if an item of this source may have to wait behind such a queue.
-    pub(crate) fn may_hold(&self, level: Level, source: u64) -> bool {
-        let state = self.lock();
-        let mut sources = state.below(level).map(|(_, queue)| queue.source);
-        sources.any(|known| known.is_none_or(|known| known == source))
-    }
-
-    /// Creates a queue for data that has got this answer. Returns false if there may be no further one.
-    pub(crate) fn admit(&self, key: Key, why: &str) -> bool {
-        let mut state = self.lock();
-        let has_room = state.queues.len() < QUEUES_MAX || state.queues.contains_key(&key);
-        let is_admitted = has_room && !state.is_closed;
-        if is_admitted {
-            state.queues.entry(key).or_default().why = why.to_owned();
-        }
-        is_admitted
+    /// Returns true if the records take less than half of the limit of the endpoint's log.
+    pub(crate) fn has_room(&self) -> bool {
+        self.log().is_none_or(|log| {
+            log.state().lag_bytes < self.own.state().limit_bytes / 2
+                && log.written_end() - log.next_to_send(0) < RECORDS_MAX
+        })
     }
 
     /// Stores the pieces durably, and removes them from the list. After an error it has those that are not stored. `from`
     /// is the log whose account has their items, unless they are new.
     pub(crate) async fn append(
         self: &Arc<Self>,
-        pieces: &mut Vec<(Key, Piece)>,
+        level: Level,
+        pieces: &mut Vec<Piece>,
         from: Option<&EndpointLog>,
     ) -> anyhow::Result<()> {
         let _appending = self.appending.lock().await;
@@ -215,226 +145,142 @@ impl SetAside {
                 alloy_system::spawn_blocking(move || this.open_log()).await??
             }
         };
-        let written = self.write(&log, pieces, from).await;
-        self.changed.notify_one();
+        let written = self.write(&log, level, pieces, from).await;
         log.durable().await;
         Ok(written?)
     }
 
     pub(crate) fn is_closed(&self) -> bool {
-        self.lock().is_closed
+        lock(&self.state).is_closed
     }
 
-    /// Returns the queues that have records.
-    pub(crate) fn keys(&self) -> Vec<Key> {
-        let state = self.lock();
-        let queues = state.queues.iter();
-        let filled = queues.filter(|(_, queue)| !queue.records.is_empty() && !state.is_closed);
-        filled.map(|(key, _)| *key).collect()
+    /// Marks all records as dropped. Their lanes count and acknowledge them before the next try.
+    pub(crate) fn drop_all(&self) {
+        lock(&self.state).dropped_end = self.log().map_or(0, |log| log.written_end());
     }
 
-    /// Lets [`SetAside::read`] begin with the first undelivered record of a queue again.
-    pub(crate) fn rewind(&self, key: Key) {
-        self.with_queue(key, |queue| queue.read_end = 0);
+    pub(crate) fn is_dropped(&self, position: Position) -> bool {
+        position < lock(&self.state).dropped_end
     }
 
-    /// Returns the next records of a queue, until they have these bytes.
-    pub(crate) async fn read(&self, key: Key, bytes_max: usize) -> Vec<(Position, Piece)> {
-        let mut pieces = Vec::new();
-        let mut bytes = 0;
-        while bytes < bytes_max
-            && let Some(log) = self.log()
-            && let Some((position, items)) = self.with_queue(key, Queue::next).flatten()
-        {
-            let record = log.payload(position).await.ok();
-            match record.as_ref().and_then(Key::unwrap_record) {
-                _ if log.is_delivered(position) => {}
-                Some((_, mut piece)) => {
-                    // A slice would keep a whole buffer of the log in memory.
-                    piece.body = Bytes::copy_from_slice(&piece.body);
-                    bytes += (self.options.batching.form.weigh)(&piece.body);
-                    pieces.push((position, piece));
-                }
-                None => log.undecodable(position, items.into(), "a record is damaged; dropped"),
-            }
+    /// Forgets the lanes whose records are delivered.
+    pub(crate) fn prune(&self) {
+        if let Some(log) = self.log() {
+            let last_records = &mut lock(&self.state).last_records;
+            last_records.retain(|_, position| !log.is_delivered(*position));
         }
-        pieces
-    }
-
-    /// Forgets the delivered records of a queue, and the queue if these were all. Returns true if it is gone.
-    pub(crate) fn prune(&self, key: Key) -> bool {
-        let mut state = self.lock();
-        let (Some(queue), Some(log)) = (state.queues.get_mut(&key), self.log()) else {
-            return true;
-        };
-        let is_delivered = |(position, _): &mut (Position, u32)| log.is_delivered(*position);
-        while queue.records.pop_front_if(is_delivered).is_some() {}
-        queue.records.is_empty() && state.queues.remove(&key).is_some()
-    }
-
-    pub(crate) fn set_name(&self, key: Key, name: &str) {
-        self.with_queue(key, |queue| name.clone_into(&mut queue.name));
-    }
-
-    pub(crate) fn set_answer(&self, key: Key, why: &str) {
-        self.with_queue(key, |queue| why.clone_into(&mut queue.why));
-    }
-
-    /// Returns the last answer and the name of each queue that has failed, sorted.
-    pub(crate) fn failing(&self) -> Vec<(String, String)> {
-        let state = self.lock();
-        let queues = state.queues.values();
-        let failing = queues.filter(|queue| !queue.why.is_empty() && !queue.name.is_empty());
-        let mut all = Vec::from_iter(failing.map(|queue| (queue.why.clone(), queue.name.clone())));
-        all.sort_unstable();
-        all
-    }
-
-    /// Returns the number of items that wait.
-    pub(crate) fn items(&self) -> u64 {
-        self.log().map_or(0, |log| log.account.unsettled())
-    }
-
-    /// Returns true once after a command has asked to give up the items that block the queue.
-    pub(crate) fn take_request_to_skip(&self, key: Key) -> bool {
-        self.with_queue(key, |queue| std::mem::take(&mut queue.is_to_skip)) == Some(true)
-    }
-
-    /// Returns the reason why the record at this position is dropped, if it is.
-    pub(crate) fn reason_to_drop(&self, position: Position) -> Option<&'static Reason> {
-        self.lock().limits.reason_to_drop(position)
-    }
-
-    /// Applies the limits of size and age, and the requests of commands. Returns true if there was a request.
-    pub(crate) async fn maintain(&self) -> bool {
-        let Some(log) = self.log() else { return false };
-        let folder = self.folder();
-        let request = alloy_system::spawn_blocking(move || folder.take_request()).await;
-        let request = request.ok().flatten();
-        let limit_bytes = self.own.state().limit_bytes;
-        let State { queues, limits, .. } = &mut *self.lock();
-        limits.apply(log.next_to_send(0), limit_bytes, self.options.log.max_age);
-        match request {
-            Some(SetAsideRequest::Drop) => limits.drop_all(),
-            Some(SetAsideRequest::Skip) => {
-                let failing = queues.values_mut().filter(|queue| !queue.why.is_empty());
-                failing.for_each(|queue| queue.is_to_skip = true);
-            }
-            None => {}
-        }
-        request.is_some()
-    }
-
-    /// Returns true if the queues take less than half of their space.
-    pub(crate) fn has_spare_room(&self) -> bool {
-        let limit_bytes = self.own.state().limit_bytes;
-        self.lock().limits.has_spare_room(limit_bytes)
     }
 
     /// Moves the records back into the endpoint's own log, as far as that has room, so that another member can adopt
     /// them. Nothing is set aside afterwards.
     pub(crate) async fn dissolve(&self) {
         let _appending = self.appending.lock().await;
-        let mut keys = self.keys();
-        self.lock().is_closed = true;
+        lock(&self.state).is_closed = true;
         let Some(log) = self.log() else { return };
-        // A queue of a later level has the older items of a series.
-        keys.sort_unstable_by(|one, other| other.cmp(one));
-        for key in keys {
-            self.rewind(key);
-            while let Some((position, piece)) = self.read(key, 1).await.pop() {
-                let Ok((end, round)) = self.own.append(std::slice::from_ref(&piece)) else {
-                    return;
-                };
-                if self.own.written(end, &round).await.is_err() {
-                    return;
-                }
-                log.account.move_to(&self.own.account, piece.items.into());
-                log.acknowledge(position);
+        let first_records = self.first_records.iter().copied();
+        for position in first_records.chain(log.next_to_send(0)..log.written_end()) {
+            if log.is_delivered(position) {
+                continue;
             }
+            let record = log.payload(position).await.ok();
+            let Some((piece, _)) = record.as_ref().and_then(Piece::decode) else {
+                continue;
+            };
+            let piece = without_prefix(piece);
+            let Ok((end, round)) = self.own.append(std::slice::from_ref(&piece)) else {
+                return;
+            };
+            if self.own.written(end, &round).await.is_err() {
+                return;
+            }
+            log.account.move_to(&self.own.account, piece.items.into());
+            log.acknowledge(position);
         }
     }
 
     fn open_log(&self) -> anyhow::Result<Arc<EndpointLog>> {
-        let mut options = self.options.clone();
-        options.directory = self.folder().path().to_owned();
-        options.batching.form.with_points = None;
-        options.log = LogLimits {
-            // `limits.rs` keeps the log much smaller, and a refusal would stop a lane.
-            max_bytes: Some(self.own.state().limit_bytes.saturating_mul(2)),
-            // A lane waits for each sync.
-            sync_interval: Duration::ZERO,
-            max_age: None,
-            ..options.log
-        };
-        let segments = self.policy.segments;
-        let log = EndpointLog::open_inner(&options, &self.own, segments, limits::WINDOW)?;
+        let log = EndpointLog::open_inner(&self.options, &self.own, self.segments, WINDOW)?;
         Ok(self.log.get_or_init(|| Arc::new(log)).clone())
     }
 
-    async fn write(
-        &self,
-        log: &EndpointLog,
-        pieces: &mut Vec<(Key, Piece)>,
-        from: Option<&EndpointLog>,
-    ) -> Result<(), Error> {
-        let mut wrapped = Vec::from_iter(pieces.iter().map(|(key, piece)| key.wrap(piece.clone())));
-        while !wrapped.is_empty() {
-            let count = first_group(&wrapped, self.options.log.batch_bytes());
-            let (end, round) = log.append(&wrapped[..count])?;
-            log.written(end, &round).await?;
-            wrapped.drain(..count);
-            for (position, (key, piece)) in (end - count as u64..).zip(pieces.drain(..count)) {
-                match from {
-                    Some(from) => from.account.move_to(&log.account, piece.items.into()),
-                    None => log.count_accepted(piece.items.into()),
+    /// Counts the records of the log, and notes their order. The reader reports those that are damaged.
+    fn find_records(&mut self) -> anyhow::Result<()> {
+        let log = self.open_log()?;
+        let mut records = Vec::new();
+        let mut next = log.next_to_send(0);
+        while next < log.written_end() {
+            for item in log.read_now(next)? {
+                next = item.next();
+                if let Item::Record(record) = item
+                    && !log.is_delivered(record.position)
+                {
+                    log.found(&record);
+                    if let Some((piece, _)) = Piece::decode(&record.payload)
+                        && let Some(level @ 1..=3) = piece.body.first().copied()
+                    {
+                        records.push((Reverse(level), record.position, self.lane_of(&piece)));
+                    }
                 }
-                self.push(key, &piece, position, now_ms());
+            }
+        }
+        records.sort_unstable();
+        for (Reverse(level), position, lane) in records {
+            lock(&self.state).last_records.insert(lane, position);
+            if level != Level::Tenant as u8 {
+                self.first_records.push(position);
             }
         }
         Ok(())
     }
 
-    fn found(&self, log: &EndpointLog, record: &Record) {
-        log.found(record);
-        match Key::unwrap_record(&record.payload) {
-            Some((key, piece)) => self.push(key, &piece, record.position, record.stamp_ms),
-            None => log.undecodable(record.position, 1, "a record is damaged; dropped"),
+    async fn write(
+        &self,
+        log: &EndpointLog,
+        level: Level,
+        pieces: &mut Vec<Piece>,
+        from: Option<&EndpointLog>,
+    ) -> Result<(), Error> {
+        let mut records = Vec::from_iter(pieces.iter().map(|one| self.with_prefix(level, one)));
+        while !records.is_empty() {
+            let count = first_group(&records, log.batch_bytes);
+            let (end, round) = log.append(&records[..count])?;
+            log.written(end, &round).await?;
+            records.drain(..count);
+            for (position, piece) in (end - count as u64..).zip(pieces.drain(..count)) {
+                match from {
+                    Some(from) => from.account.move_to(&log.account, piece.items.into()),
+                    None => log.count_accepted(piece.items.into()),
+                }
+                if level == Level::Tenant {
+                    let last_records = &mut lock(&self.state).last_records;
+                    last_records.insert(self.lane_of(&piece), position);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn with_prefix(&self, level: Level, piece: &Piece) -> Piece {
+        let has_backends = self.options.endpoint.backends.is_some();
+        let seed = if has_backends { piece.lane } else { 0 };
+        let tenant = piece.tenant.as_deref().unwrap_or_default();
+        let mut body = vec![level as u8];
+        body.put_u64_le(XxHash3_64::oneshot_with_seed(seed, tenant.as_bytes()));
+        body.extend_from_slice(&piece.body);
+        Piece {
+            body: body.into(),
+            ..piece.clone()
         }
     }
 
-    fn push(&self, key: Key, piece: &Piece, position: Position, stamp_ms: u64) {
-        let source = Protocol::of(&self.policy, self.options.endpoint.dialect).source(piece);
-        let mut state = self.lock();
-        state.limits.add(position, stamp_ms, piece.body.len());
-        let queue = state.queues.entry(key).or_default();
-        let is_only_source = queue.records.is_empty() || queue.source == Some(source);
-        queue.source = (is_only_source && key.0 != Level::Tenant).then_some(source);
-        queue.records.push_back((position, piece.items));
-    }
-
-    fn with_queue<T>(&self, key: Key, work: impl FnOnce(&mut Queue) -> T) -> Option<T> {
-        self.lock().queues.get_mut(&key).map(work)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lane_of(&self, piece: &Piece) -> LaneName {
+        let index = self.options.batching.index_of(piece.lane);
+        (piece.tenant.clone(), index)
     }
 }
 
-impl State {
-    fn below(&self, level: Level) -> impl Iterator<Item = (&Key, &Queue)> {
-        let is_below = move |key: &Key| level < key.0 && key.0 != Level::Resent && !self.is_closed;
-        self.queues.iter().filter(move |(key, _)| is_below(key))
-    }
-}
-
-impl Queue {
-    /// Returns the first record that the task has not read, which then counts as read.
-    fn next(&mut self) -> Option<(Position, u32)> {
-        let is_read = |(position, _): &(Position, u32)| *position < self.read_end;
-        let record = *self.records.get(self.records.partition_point(is_read))?;
-        self.read_end = record.0 + 1;
-        Some(record)
-    }
+/// Returns the piece that a record of the log stands for.
+pub(crate) fn without_prefix(mut piece: Piece) -> Piece {
+    piece.body = piece.body.split_off(PREFIX_BYTES.min(piece.body.len()));
+    piece
 }

@@ -116,20 +116,16 @@ impl Delivery {
         }
     }
 
-    /// Counts and reports a failure. That of a queue says nothing about the endpoint as a whole.
+    /// Counts and reports a failure.
     fn failed(&self, batch: &[Pending], failure: &Failure) {
-        let client = &self.client;
         add(&self.endpoint_log.metrics().retried_items, items(batch));
         if failure.may_be_size() {
-            client.size.failed(items(batch) as usize);
+            self.client.size.failed(items(batch) as usize);
         }
-        if let Some(key) = self.queue {
-            return client.set_aside.set_answer(key, &failure.why);
+        self.status().refuses(failure.obstacle, &failure.why);
+        if !self.is_aside {
+            self.client.routes.failed(failure.route.clone());
         }
-        client
-            .endpoint_status
-            .refuses(failure.obstacle, &failure.why);
-        client.routes.failed(failure.route.clone());
     }
 
     /// Sends a request that begins with this piece.
@@ -140,7 +136,7 @@ impl Delivery {
             .await
             .ok_or(Closing)?;
         self.gate.wait_after_stall().await;
-        if self.queue.is_some() && self.client.set_aside.is_closed() {
+        if self.is_aside && self.client.set_aside.is_closed() {
             // The record has gone back into the endpoint's own log.
             return Err(Closing);
         }
@@ -177,7 +173,7 @@ impl Delivery {
         written: Option<u64>,
         rejected: Option<Rejected>,
     ) {
-        self.client.endpoint_status.takes();
+        self.status().takes();
         let metrics = self.endpoint_log.metrics();
         let bytes = request.body.len() as u64;
         add(&metrics.sent_bytes, bytes);

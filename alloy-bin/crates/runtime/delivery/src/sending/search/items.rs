@@ -124,7 +124,7 @@ impl<'a> Items<'a> {
     }
 
     /// Groups items in ascending order by their records.
-    pub(super) fn by_record<'i>(&self, ids: &'i [usize]) -> Vec<&'i [usize]> {
+    fn by_record<'i>(&self, ids: &'i [usize]) -> Vec<&'i [usize]> {
         let record = |id: &usize| self.all[*id].record;
         ids.chunk_by(|one, other| record(one) == record(other))
             .collect()

@@ -88,22 +88,27 @@ impl Search<'_> {
 
     /// Returns true if the items may be late because the endpoint has stored them, and its answer was lost. No other
     /// member writes their series.
-    pub(super) fn may_be_repeated(&self, ids: &[usize], refused: &Refused) -> bool {
+    pub(super) fn may_be_repeated(&mut self, ids: &[usize], refused: &Refused) -> bool {
         let is_only_ours = |id: &usize| {
             self.items.record(*id).is_intact && !is_shared_lane(self.items.all[*id].source)
         };
-        self.may_be_stored
+        let has_items = |request: &Vec<usize>| request.binary_search(&ids[0]).is_ok();
+        self.unanswered.retain(has_items);
+        self.unanswered
+            .last()
+            .is_some_and(|request| request.iter().all(is_only_ours))
             && self.delivery.protocol == Protocol::RemoteWrite
             && refused.reason == Rejection::OutOfOrder
             && !refused.is_about_age()
-            && ids.iter().all(is_only_ours)
     }
 
-    /// Settles the samples that have a newer one among these items, if probes show that the request is stored.
-    pub(super) async fn skip_stored(&mut self, ids: &[usize]) -> Result<(), Closing> {
+    /// Settles the samples of the last unanswered request that have a newer one in it, if probes show that it is stored.
+    pub(super) async fn skip_stored(&mut self) -> Result<(), Closing> {
+        let request = self.unanswered.pop().unwrap_or_default();
+        let all = &self.items.all;
         let mut newer = HashSet::new();
-        let mut older = Vec::from_iter(ids.iter().copied().rev());
-        older.retain(|id| !newer.insert(self.items.all[*id].series));
+        let mut older = Vec::from_iter(request.iter().copied().rev());
+        older.retain(|id| !newer.insert(all[*id].series) && !all[*id].is_settled);
         older.reverse();
         let is_stored = self
             .are_late(&self.probes_for_repeat(&older))
@@ -112,9 +117,10 @@ impl Search<'_> {
         if is_stored {
             self.delivery.count_as_stored(&self.items.request(&older));
             self.settle(&older).await;
+        } else if self.tries.is_waiting() {
+            // A probe that has failed is repeated.
+            self.unanswered.push(request);
         }
-        // A probe that has failed is repeated.
-        self.may_be_stored = is_stored || self.tries.is_waiting();
         Ok(())
     }
 

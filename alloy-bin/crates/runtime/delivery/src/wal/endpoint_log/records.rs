@@ -201,8 +201,12 @@ impl EndpointLog {
         })
     }
 
-    /// Reads one record, such as a base or its copy.
+    /// Reads the payload of one record, such as a base or its copy.
     pub(crate) async fn payload(&self, position: Position) -> Result<Bytes, GapReason> {
+        Ok(self.record(position).await?.payload)
+    }
+
+    pub(crate) async fn record(&self, position: Position) -> Result<Record, GapReason> {
         loop {
             // An error is reported there, and may pass.
             match self
@@ -210,7 +214,7 @@ impl EndpointLog {
                 .await
                 .pop()
             {
-                Some(Item::Record(record)) => return Ok(record.payload),
+                Some(Item::Record(record)) => return Ok(record),
                 Some(Item::Gap(gap)) => return Err(gap.reason),
                 None => {}
             }

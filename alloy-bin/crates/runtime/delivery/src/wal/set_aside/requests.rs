@@ -45,7 +45,7 @@ impl SetAsideFolder {
         self.file(request).exists()
     }
 
-    pub(super) fn take_request(&self) -> Option<SetAsideRequest> {
+    pub(crate) fn take_request(&self) -> Option<SetAsideRequest> {
         let mut all = [SetAsideRequest::Drop, SetAsideRequest::Skip].into_iter();
         all.find(|request| fs::remove_file(self.file(*request)).is_ok())
     }
