@@ -135,7 +135,7 @@ enum Tools {
     /// Lists or prints the data that endpoints have refused, or sends it again.
     #[command(subcommand)]
     Refused(refused::Command),
-    /// Skips or drops the data that is set aside because an endpoint keeps failing for it.
+    /// Skips the items that an endpoint keeps failing for, or drops the data that is set aside.
     #[command(subcommand)]
     SetAside(set_aside::Command),
 }

@@ -13,10 +13,17 @@ use super::refused::{CHECK_INTERVAL, PATIENCE, find_wals};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
-    /// Gives up the first item of each series or stream that is set aside, so that the later ones are sent.
+    /// Gives up the waiting items that an endpoint keeps failing for, so that the data behind them is sent.
     ///
-    /// The items count as lost, and `alloy tools refused` shows them.
-    Skip(Place),
+    /// The items count as lost, and `alloy tools refused` shows them. While the endpoint takes nothing at all, only
+    /// the oldest item of each failing request is given up.
+    Skip {
+        #[command(flatten)]
+        place: Place,
+        /// Gives up all waiting items that fail, even if the endpoint takes nothing. In an outage, that is the backlog.
+        #[arg(long)]
+        force: bool,
+    },
     /// Drops all data that is set aside. It counts as lost, and cannot be sent again.
     Drop(Place),
 }
@@ -28,18 +35,29 @@ pub(super) struct Place {
 }
 
 pub(super) fn run(command: &Command) -> anyhow::Result<ExitCode> {
-    let (place, request, action) = match command {
-        Command::Skip(place) => (place, SetAsideRequest::Skip, "skips the failing items"),
-        Command::Drop(place) => (place, SetAsideRequest::Drop, "drops the data"),
+    let (place, request) = match command {
+        Command::Skip {
+            place,
+            force: false,
+        } => (place, SetAsideRequest::Skip),
+        Command::Skip { place, force: true } => (place, SetAsideRequest::SkipByForce),
+        Command::Drop(place) => (place, SetAsideRequest::Drop),
     };
-    let has_folder = |wal: &Path| SetAsideFolder::of_log(wal).path().is_dir();
-    let wals = find_wals(&place.directory, has_folder)?;
+    let (is_wanted, action, nothing): (fn(&Path) -> bool, _, _) = match request {
+        SetAsideRequest::Drop => (has_data_aside, "drops the data", "No data is set aside.\n"),
+        _ => (
+            is_wal,
+            "skips the failing items",
+            "This folder has no WAL of an endpoint.\n",
+        ),
+    };
+    let wals = find_wals(&place.directory, is_wanted)?;
     if wals.is_empty() {
-        return super::print(b"No data is set aside.\n");
+        return super::print(nothing.as_bytes());
     }
     for wal in &wals {
         let folder = SetAsideFolder::of_log(wal);
-        let of = || format!("cannot write in {}", folder.path().display());
+        let of = || format!("cannot write in {}", wal.display());
         folder.request(request).with_context(of)?;
     }
     let deadline = Instant::now() + PATIENCE;
@@ -56,4 +74,13 @@ pub(super) fn run(command: &Command) -> anyhow::Result<ExitCode> {
         writeln!(text, "{}: the agent {action} {time}", wal.display())?;
     }
     super::print(text.as_bytes())
+}
+
+fn has_data_aside(wal: &Path) -> bool {
+    SetAsideFolder::of_log(wal).path().is_dir()
+}
+
+/// Returns true for the WAL of an endpoint. Each has the file `lanes`, and so has the journal of tail sampling.
+fn is_wal(folder: &Path) -> bool {
+    folder.join("lanes").is_file() && !folder.ends_with("undecided")
 }

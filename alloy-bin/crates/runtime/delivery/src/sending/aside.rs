@@ -16,6 +16,15 @@ const SET_ASIDE: Fault = Fault::error(
     "Repair the endpoint, or drop this data with a rule. `alloy tools set-aside` skips the failing items, or drops all that waits.",
 );
 
+/// A command to treat the failures of the data that waits as refusals.
+#[derive(Clone, Copy)]
+pub(crate) struct Skip {
+    /// The time of the command, by the clock of the log's stamps.
+    pub(crate) time_ms: u64,
+    /// True if the command also applies while the endpoint takes no other data.
+    pub(crate) is_forced: bool,
+}
+
 /// Runs until the endpoint's own log is no longer sent, and the last requests are answered.
 pub(crate) async fn run(own: Arc<Sender>) {
     let set_aside = own.set_aside();
@@ -47,7 +56,14 @@ pub(crate) async fn run(own: Arc<Sender>) {
 async fn take_request(own: &Sender) {
     let folder = SetAsideFolder::of_log(&own.options.directory);
     let request = alloy_system::spawn_blocking(move || folder.take_request()).await;
-    if let Ok(Some(SetAsideRequest::Drop)) = request {
-        own.set_aside().drop_all();
-    }
+    let Ok(Some(request)) = request else { return };
+    own.delivery.client.skip.send_modify(|skip| match request {
+        SetAsideRequest::Drop => own.set_aside().drop_all(),
+        SetAsideRequest::Skip | SetAsideRequest::SkipByForce => {
+            *skip = Some(Skip {
+                time_ms: own.endpoint_log.stamp_ms(),
+                is_forced: request == SetAsideRequest::SkipByForce,
+            });
+        }
+    });
 }

@@ -21,6 +21,10 @@ pub(crate) struct Tries {
     wait: Duration,
     /// True if the wait is a back-off, after which the lane waits for its turn.
     needs_turn: bool,
+    /// The times of the first and the last failure of the lane's oldest request.
+    failed: Option<(Instant, Instant)>,
+    /// The time of the last command to skip that the lane has seen.
+    skip_ms: u64,
 }
 
 impl Tries {
@@ -29,6 +33,8 @@ impl Tries {
             backoff: Backoff::new(retry, policy),
             wait: Duration::ZERO,
             needs_turn: false,
+            failed: None,
+            skip_ms: 0,
         }
     }
 
@@ -36,16 +42,43 @@ impl Tries {
     pub(crate) fn back_off(&mut self, after: Option<Duration>) {
         self.wait = self.wait.max(self.backoff.next(after));
         self.needs_turn = true;
+        let now = Instant::now();
+        self.failed = Some((self.failed.map_or(now, |(first, _)| first), now));
+    }
+
+    pub(crate) fn last_failure(&self) -> Option<Instant> {
+        self.failed.map(|(_, last)| last)
+    }
+
+    /// Returns true if a request that fails now has reached the configured retry limit.
+    pub(crate) fn is_at_limit(&self) -> bool {
+        let elapsed = self
+            .failed
+            .map_or(Duration::ZERO, |(first, _)| first.elapsed());
+        let limit = self.backoff.policy.retry_limit;
+        limit.is_reached(self.failures() + 1, elapsed)
+    }
+
+    /// Returns true once for the command to skip that came at this time.
+    pub(crate) fn is_new_skip(&mut self, time_ms: u64) -> bool {
+        std::mem::replace(&mut self.skip_ms, time_ms) != time_ms
+    }
+
+    /// Notes that the request that has failed is no longer in the lane.
+    pub(crate) fn forget_request(&mut self) {
+        self.failed = None;
     }
 
     /// Sets a wait that is no back-off.
     pub(crate) fn pause(&mut self, wait: Duration) {
         self.wait = wait;
+        self.needs_turn = false;
     }
 
     /// Begins again with the shortest back-off. A wait that is set already is still observed.
     pub(crate) fn reset(&mut self) {
         self.backoff = Backoff::new(self.backoff.retry, self.backoff.policy);
+        self.forget_request();
     }
 
     /// Returns the number of back-offs.

@@ -8,7 +8,9 @@ use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use tokio::sync::watch;
 
+use super::aside::Skip;
 use super::endpoint_status::EndpointStatus;
 use super::request_size::RequestSize;
 use super::routes::Routes;
@@ -137,6 +139,8 @@ pub(crate) struct Client {
     pub(crate) set_aside: Arc<SetAside>,
     /// The answers to the data that is set aside. They say nothing about the endpoint as a whole.
     pub(super) aside_status: EndpointStatus,
+    /// The last command to skip. Any command notifies the receivers, which ends their back-off.
+    pub(super) skip: watch::Sender<Option<Skip>>,
     /// The data that was given up, also that of adopted logs.
     pub(crate) store: Arc<Store>,
     /// Items that count as sent, although the endpoint may have refused them.
@@ -154,6 +158,7 @@ impl Client {
             size: RequestSize::default(),
             set_aside: Arc::new(set_aside),
             aside_status: EndpointStatus::default(),
+            skip: watch::Sender::default(),
             store: Arc::new(store),
             uncertain_items: Default::default(),
         }

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
+use super::aside::Skip;
 use super::backoff::{Tries, Turns};
 use super::client::Client;
 use super::endpoint_status::EndpointStatus;
@@ -33,6 +35,8 @@ use alloy_system::internal::SENT_ELSEWHERE;
 const REQUESTS_PER_LANE: usize = 8;
 /// The back-off after which a rate limit is expected to let a request pass, unless that is too large for it.
 const RATE_LIMIT_WAIT: Duration = Duration::from_secs(5);
+/// The time for which a command to skip applies. One that is given in an outage must not act when that ends.
+const SKIP_MS: u64 = 10 * 60 * 1000;
 
 const DROPPED: Reason = Reason::lost(
     "dropped_by_command",
@@ -95,6 +99,7 @@ impl Delivery {
             self.prepare(&mut batch, lane, tries).await?;
             if batch.iter().all(Pending::is_sent) {
                 self.all_done(&batch);
+                tries.forget_request();
                 return Ok(());
             }
             let set_aside = &self.client.set_aside;
@@ -116,7 +121,10 @@ impl Delivery {
                     self.endpoint_log.note().await;
                     return Ok(());
                 }
-                Sent::Failed(failure) if !self.is_to_halve(tries, &failure) => {
+                Sent::Failed(failure)
+                    if !self.is_to_halve(tries, &failure)
+                        && !self.is_to_give_up(tries, &failure) =>
+                {
                     has_failed |= failure.may_be_size();
                     self.back_off(tries, &failure);
                 }
@@ -162,8 +170,11 @@ impl Delivery {
     /// Waits until the lane that has this piece may retry.
     pub(crate) async fn wait(&self, tries: &mut Tries, piece: &Piece) -> Result<(), Closing> {
         let turns = self.turns(piece);
-        let waited = self.closing.run_until_cancelled(tries.wait(&turns)).await;
-        waited.ok_or(Closing)
+        let mut commands = self.client.skip.subscribe();
+        tokio::select! {
+            waited = self.closing.run_until_cancelled(tries.wait(&turns)) => waited.ok_or(Closing),
+            _ = commands.changed() => Ok(()),
+        }
     }
 
     fn turns(&self, piece: &Piece) -> Arc<Turns> {
@@ -189,6 +200,32 @@ impl Delivery {
             }
             _ => false,
         }
+    }
+
+    /// Returns true if an item may be the reason for the failure, and a retry limit or a command allows giving it up.
+    pub(crate) fn is_to_give_up(&self, tries: &Tries, failure: &Failure) -> bool {
+        failure.may_be_content() && (tries.is_at_limit() || self.skip().is_some())
+    }
+
+    /// Returns the last command to skip, until the records that waited at its time are gone.
+    pub(crate) fn skip(&self) -> Option<Skip> {
+        let skip = (*self.client.skip.borrow())?;
+        let oldest_ms = self.endpoint_log.oldest_stamp_ms()?;
+        (oldest_ms <= skip.time_ms && now_ms() < skip.time_ms + SKIP_MS).then_some(skip)
+    }
+
+    /// Returns true if a request was taken that began after this time, and went where the failed one went.
+    pub(crate) fn has_taken_since(&self, failure: &Failure, time: Instant) -> bool {
+        let route = failure.route.clone();
+        self.client.routes.has_taken_since(route, time)
+    }
+
+    /// Removes the next records from the lane, as far as they may be sent.
+    pub(crate) fn later_records(&self, lane: &Lane) -> Vec<Pending> {
+        let mut records = lane.take_batch(self);
+        let count = records.iter().take_while(|one| self.may_send(one)).count();
+        lane.put_back(records.split_off(count));
+        records
     }
 
     /// Returns true if the piece moves to the data that is set aside, because its tenant has failed for long and

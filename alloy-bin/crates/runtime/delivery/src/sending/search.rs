@@ -5,9 +5,11 @@
 //! | file | content |
 //! | --- | --- |
 //! | `search/items.rs` | the items of records, in one form for all protocols |
+//! | `search/giving_up.rs` | failures that count as refusals, at a retry limit or by a command |
 //! | `search/overtaken.rs` | samples that are late because the endpoint has newer ones |
 //! | `search/quarantine.rs` | the series and kinds of items that were refused |
 
+mod giving_up;
 mod items;
 mod overtaken;
 mod quarantine;
@@ -51,6 +53,10 @@ pub(crate) struct Search<'a> {
     has_failed: bool,
     /// The items of the requests that have failed, and that the endpoint may have stored. The last one is the latest.
     unanswered: Vec<Vec<usize>>,
+    /// True if the last failure would count as a refusal if the endpoint took other data.
+    needs_test: bool,
+    /// The place of the item with which the endpoint is tested next.
+    next_test: usize,
 }
 
 #[derive(Default)]
@@ -59,6 +65,8 @@ struct Part {
     group: Group,
     /// The index of the split that has made the part.
     split: Option<usize>,
+    /// True if the part is a half of one whose failure has counted as a refusal.
+    is_refused: bool,
 }
 
 /// A request that was split. If all its parts are taken, its size may have been the reason.
@@ -112,6 +120,8 @@ impl<'a> Search<'a> {
             splits: Vec::new(),
             has_failed: false,
             unanswered: Vec::new(),
+            needs_test: false,
+            next_test: 0,
         }
     }
 
@@ -178,6 +188,10 @@ impl<'a> Search<'a> {
     /// Sends until no part is left, or until a record has to leave the lane unsent.
     async fn send_parts(&mut self) -> Result<(), Closing> {
         while self.has_next_part() {
+            if std::mem::take(&mut self.needs_test) {
+                self.test_endpoint().await?;
+                continue;
+            }
             if self.tries.is_waiting() {
                 self.items.shrink();
                 let piece = &self.items.record(0).piece;
@@ -251,7 +265,7 @@ impl<'a> Search<'a> {
         match answer {
             Sent::Taken => self.handle_taken(part).await,
             Sent::Refused(refused) => self.handle_refused(part, &refused).await?,
-            Sent::Failed(failure) => self.handle_failed(part, &failure),
+            Sent::Failed(failure) => self.handle_failed(part, &failure).await,
         }
         Ok(())
     }
@@ -271,11 +285,15 @@ impl<'a> Search<'a> {
         }
     }
 
-    fn handle_failed(&mut self, part: Part, failure: &Failure) {
+    async fn handle_failed(&mut self, part: Part, failure: &Failure) {
         self.has_failed = true;
         if failure.may_be_size() && self.unanswered.last() != Some(&part.ids) {
             self.unanswered.push(part.ids.clone());
         }
+        if self.counts_as_refusal(&part, failure) {
+            return self.refuse(part, failure).await;
+        }
+        self.needs_test = self.delivery.is_to_give_up(self.tries, failure);
         if part.ids.len() > 1 && self.delivery.is_to_halve(self.tries, failure) {
             self.split(&part, in_order(&part.ids), Cause::Other);
         } else {

@@ -4,6 +4,7 @@ use alloy_testing::Random;
 
 use super::store::{Sample, Store, page};
 use super::*;
+use crate::internal::{SetAsideFolder, SetAsideRequest};
 
 /// One lane whose requests do not wait. All its items are of one stream, unless the policy has series.
 async fn start(policy: Policy) -> (World, Store, Outbox) {
@@ -68,6 +69,72 @@ async fn bad_items_are_given_up_at_a_configured_limit_wherever_they_are() {
             assert_eq!(outbox.undelivered_records(), 0);
         }
     }
+}
+
+fn request(world: &World, request: SetAsideRequest) {
+    let folder = SetAsideFolder::of_log(&world.options.directory);
+    folder.request(request).unwrap();
+}
+
+#[tokio::test]
+async fn a_command_skips_the_bad_items_of_a_single_stream_and_ends_the_back_off() {
+    for (items, bad) in [(1, 0..1), (25, 0..1), (25, 3..4), (25, 24..25)] {
+        let mut world = World::new().await;
+        world.options.batching.deadline = Duration::ZERO;
+        (
+            world.options.retry.min_backoff,
+            world.options.retry.max_backoff,
+        ) = (LONG, LONG);
+        world.options.batching.max_items = 25;
+        let store = Store::of(&mut world).await;
+        store.refuse(move |sample| bad.contains(&sample.time).then_some((500, "no way")));
+        let outbox = world.open().await;
+        accept(&outbox, 0..items).await;
+        let sending = send(&outbox);
+        wait_for_count(&outbox, |metrics| &metrics.retried_items, items as u64).await;
+        request(&world, SetAsideRequest::Skip);
+        bounded(outbox.endpoint_log.delivered()).await;
+        sending.stop().await;
+        assert_eq!(store.stored().len() as i64, items - 1);
+        store.assert_order();
+        let refused = internal::RefusedFolder::of_log(&world.options.directory);
+        let [entry] = refused.read(0).unwrap().try_into().unwrap();
+        assert!(entry.why.ends_with("no way"), "{entry:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_command_skips_a_bad_series_in_the_whole_backlog_and_not_in_later_data() {
+    let (world, store, outbox) = start_series(|_| ()).await;
+    store.check_order();
+    store.refuse(|sample| (sample.metric == "a" && sample.index == 0).then_some((500, "")));
+    outbox.accept(&scrapes(7, 0..40)).await.unwrap();
+    let sending = send(&outbox);
+    store.gets(10).await;
+    request(&world, SetAsideRequest::Skip);
+    bounded(outbox.endpoint_log.delivered()).await;
+    assert_eq!(store.stored().len(), 40 * 99);
+    // Stamps are in milliseconds.
+    tokio::time::sleep(Duration::from_millis(2)).await;
+    outbox.accept(&scrapes(7, 40..41)).await.unwrap();
+    store.gets(store.requests() + 30).await;
+    assert_eq!(count(&outbox.figures().rejected_items), 40);
+    sending.crash().await;
+}
+
+#[tokio::test]
+async fn in_an_outage_a_command_skips_one_item_unless_it_is_forced() {
+    let (world, store, outbox) = start(Policy::default()).await;
+    store.refuse(|_| Some((503, "")));
+    accept(&outbox, 0..25).await;
+    let sending = send(&outbox);
+    request(&world, SetAsideRequest::Skip);
+    wait_for_count(&outbox, |metrics| &metrics.rejected_items, 1).await;
+    store.gets(store.requests() + 60).await;
+    assert_eq!(count(&outbox.figures().rejected_items), 1);
+    request(&world, SetAsideRequest::SkipByForce);
+    wait_for_count(&outbox, |metrics| &metrics.rejected_items, 25).await;
+    sending.stop().await;
 }
 
 #[tokio::test]

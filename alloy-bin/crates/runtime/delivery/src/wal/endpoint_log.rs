@@ -264,7 +264,7 @@ impl EndpointLog {
         self.stamp_lead_ms.store(lead_ms, Ordering::Relaxed);
     }
 
-    fn stamp_ms(&self) -> u64 {
+    pub(crate) fn stamp_ms(&self) -> u64 {
         now_ms() + self.stamp_lead_ms.load(Ordering::Relaxed)
     }
 

@@ -1,7 +1,9 @@
-//! The requests of `alloy tools set-aside`. Only the agent changes the data; the command leaves an empty file.
+//! The requests of `alloy tools set-aside`. Only the agent changes the data; the command leaves an empty file in the
+//! folder of the endpoint's log.
 //!
 //! ```text
-//! set-aside/skip.request
+//! skip.request
+//! skip-by-force.request
 //! set-aside/drop.request
 //! ```
 
@@ -18,9 +20,11 @@ pub struct SetAsideFolder(PathBuf);
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SetAsideRequest {
-    /// Give up the items that block each queue, and go on with those behind them.
+    /// Give up the items that keep failing while the endpoint takes others, and go on with those behind them.
     Skip,
-    /// Drop all data.
+    /// Do the same even if the endpoint takes nothing.
+    SkipByForce,
+    /// Drop all data that is set aside.
     Drop,
 }
 
@@ -46,14 +50,20 @@ impl SetAsideFolder {
     }
 
     pub(crate) fn take_request(&self) -> Option<SetAsideRequest> {
-        let mut all = [SetAsideRequest::Drop, SetAsideRequest::Skip].into_iter();
+        let mut all = [
+            SetAsideRequest::Drop,
+            SetAsideRequest::Skip,
+            SetAsideRequest::SkipByForce,
+        ]
+        .into_iter();
         all.find(|request| fs::remove_file(self.file(*request)).is_ok())
     }
 
     fn file(&self, request: SetAsideRequest) -> PathBuf {
-        self.0.join(match request {
-            SetAsideRequest::Skip => "skip.request",
-            SetAsideRequest::Drop => "drop.request",
-        })
+        match request {
+            SetAsideRequest::Skip => self.0.with_file_name("skip.request"),
+            SetAsideRequest::SkipByForce => self.0.with_file_name("skip-by-force.request"),
+            SetAsideRequest::Drop => self.0.join("drop.request"),
+        }
     }
 }

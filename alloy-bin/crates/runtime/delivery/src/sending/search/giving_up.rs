@@ -1,0 +1,91 @@
+//! Treats a lasting failure as a refusal, at a configured retry limit or after `alloy tools set-aside skip`. An outage
+//! must drop nothing, so the endpoint has to take other data between two failures of the request.
+
+use std::collections::HashSet;
+
+use super::items::Order;
+use super::{Cause, Group, Part, Search};
+use crate::sending::delivery::{Closing, Failure, Sent};
+
+/// The most unsettled items of a search that takes in later records. Each takes 48 bytes.
+const ITEMS_MAX: usize = 32_768;
+
+impl Search<'_> {
+    /// Returns true if the failure of the part counts as a refusal.
+    pub(super) fn counts_as_refusal(&self, part: &Part, failure: &Failure) -> bool {
+        let delivery = self.delivery;
+        let has_taken_since = |time| delivery.has_taken_since(failure, time);
+        let is_forced = delivery.skip().is_some_and(|skip| skip.is_forced);
+        let fails_alone = is_forced || self.tries.last_failure().is_some_and(has_taken_since);
+        part.is_refused && failure.may_be_content()
+            || fails_alone && delivery.is_to_give_up(self.tries, failure)
+    }
+
+    /// Halves the part, or gives up its only item. Its halves count as refused at their first failure.
+    pub(super) async fn refuse(&mut self, part: Part, failure: &Failure) {
+        if part.ids.len() == 1 {
+            return self.give_up(&part.ids, &failure.to_refusal()).await;
+        }
+        self.split(&part, self.halves(&part.ids), Cause::Other);
+        for half in self.parts.iter_mut().take(2) {
+            half.is_refused = true;
+        }
+    }
+
+    /// Sends one item alone after a failure, because no other lane may have data. If the endpoint takes it, the request
+    /// that has failed is repeated without a back-off.
+    pub(super) async fn test_endpoint(&mut self) -> Result<(), Closing> {
+        let skip = self.delivery.skip();
+        let is_new_skip = skip.is_some_and(|skip| self.tries.is_new_skip(skip.time_ms));
+        if is_new_skip {
+            self.next_test = 0;
+        }
+        let id = self.item_for_test();
+        match self.delivery.send(&self.items.request(&[id])).await? {
+            Sent::Taken => self.items.settle(&[id]).await,
+            // The oldest item may be the only one, so a command gives it up without further proof.
+            Sent::Failed(failure) if is_new_skip && failure.may_be_content() => {
+                self.give_up(&[id], &failure.to_refusal()).await;
+            }
+            _ => return Ok(()),
+        }
+        self.next_test = 0;
+        self.tries.pause(std::time::Duration::ZERO);
+        Ok(())
+    }
+
+    /// Returns the oldest item at first, and then ones that are further and further behind it.
+    fn item_for_test(&mut self) -> usize {
+        let mut ids = self.items_that_may_pass();
+        if self.next_test >= ids.len() && self.items.unsettled().count() < ITEMS_MAX {
+            let first = self.items.all.len();
+            for pending in self.delivery.later_records(self.lane) {
+                self.items.add(pending);
+            }
+            let later = Vec::from_iter(first..self.items.all.len());
+            self.parts.push_back(Part::new(later, Group::Ordinary));
+            ids = self.items_that_may_pass();
+        }
+        let index = if self.next_test < ids.len() {
+            self.next_test
+        } else {
+            0
+        };
+        self.next_test = match self.items.all[ids[index]].order {
+            // A point makes all earlier ones of its resource late, so it may pass only those that have failed alone.
+            Order::Resource => index + 1,
+            _ => (2 * index).min(ids.len() - 1).max(index + 1),
+        };
+        ids[index]
+    }
+
+    /// Returns the unsettled items, but only the first sample of each series of remote write.
+    fn items_that_may_pass(&self) -> Vec<usize> {
+        let mut series = HashSet::new();
+        let may_pass = |id: &usize| {
+            let item = &self.items.all[*id];
+            item.order != Order::Series || series.insert(item.series)
+        };
+        self.items.unsettled().filter(may_pass).collect()
+    }
+}
