@@ -404,8 +404,7 @@ impl Outbox {
         let disk =
             disk.map(|error| format!("the WAL cannot be written, new data is refused: {error}"));
         let endpoint = self.sender.endpoint_status().trouble();
-        let endpoint =
-            endpoint.map(|trouble| format!("{trouble}; what is not delivered waits in the WAL"));
+        let endpoint = endpoint.map(|trouble| self.with_way_out(trouble));
         let troubles: Vec<String> = disk.into_iter().chain(endpoint).collect();
         (!troubles.is_empty()).then(|| format!("{}: {}", self.name(), troubles.join("; ")))
     }
@@ -420,7 +419,7 @@ impl Outbox {
         };
         let refusal = refusal.map(|(_, reason)| format!("new data is {fate}: {reason}"));
         let outage = self.sender.endpoint_status().delay();
-        let outage = outage.map(|delay| format!("{delay}; what is not delivered waits in the WAL"));
+        let outage = outage.map(|delay| self.with_way_out(delay));
         let delays: Vec<String> = refusal
             .into_iter()
             .chain(outage)
@@ -433,6 +432,18 @@ impl Outbox {
             )
             .collect();
         (!delays.is_empty()).then(|| format!("{}: {}", self.name(), delays.join("; ")))
+    }
+
+    /// Adds the fate of the data to the description of a failure, and the command that gives up bad items.
+    fn with_way_out(&self, failure: String) -> String {
+        let mut text = failure + "; what is not delivered waits in the WAL";
+        if self.sender.endpoint_status().may_be_blocked() {
+            let folder = self.sender.options.directory.display();
+            text += &format!(
+                "; if the endpoint works and will never take some items, run `alloy tools set-aside skip {folder}`"
+            );
+        }
+        text
     }
 
     /// Returns the number of records that are not delivered, with those that are set aside.

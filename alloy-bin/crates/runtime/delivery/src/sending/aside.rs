@@ -38,11 +38,9 @@ pub(crate) async fn run(own: Arc<Sender>) {
             }
             take_request(&own).await;
             set_aside.prune();
-            let status = &own.delivery.client.aside_status;
-            let answer = status.trouble().or(status.delay());
-            let items = set_aside.items();
-            let detail = |answer| format!("{}: {items} items; {answer}", own.name());
-            problem.set(&SET_ASIDE, answer.filter(|_| items > 0).map(detail));
+            let answers = own.delivery.client.aside_status.answers().join("; ");
+            let detail = || format!("{}: {} items; {answers}", own.name(), set_aside.items());
+            problem.set(&SET_ASIDE, (!answers.is_empty()).then(detail));
             tokio::time::sleep(HEALTH_INTERVAL).await;
         }
     };

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::sync::{Mutex as AsyncMutex, Notify};
 use tokio::time::Instant;
 
+use super::endpoint_status::Listing;
 use crate::Policy;
 use crate::settings::options::Retry;
 use alloy_ownership::internal::lock;
@@ -23,6 +24,8 @@ pub(crate) struct Tries {
     needs_turn: bool,
     /// The times of the first and the last failure of the lane's oldest request.
     failed: Option<(Instant, Instant)>,
+    /// The entry of that request in the status of the endpoint.
+    pub(super) listing: Option<Listing>,
     /// The time of the last command to skip that the lane has seen.
     skip_ms: u64,
 }
@@ -34,6 +37,7 @@ impl Tries {
             wait: Duration::ZERO,
             needs_turn: false,
             failed: None,
+            listing: None,
             skip_ms: 0,
         }
     }
@@ -67,6 +71,7 @@ impl Tries {
     /// Notes that the request that has failed is no longer in the lane.
     pub(crate) fn forget_request(&mut self) {
         self.failed = None;
+        self.listing = None;
     }
 
     /// Sets a wait that is no back-off.

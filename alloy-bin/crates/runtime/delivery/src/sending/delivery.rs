@@ -143,6 +143,10 @@ impl Delivery {
     pub(crate) fn back_off(&self, tries: &mut Tries, failure: &Failure) {
         tries.back_off(failure.after);
         let failures = tries.failures();
+        // The answer is a label of a metric, so it must rarely change.
+        if failures.is_power_of_two() || tries.listing.is_none() {
+            self.status().list(&mut tries.listing, failure);
+        }
         if failures.is_power_of_two() && !self.is_aside {
             tracing::warn!(
                 problem = false,

@@ -1,17 +1,21 @@
 //! Remembers whether an endpoint takes data, and the error text if it does not, for health, metrics
 //! and status pages.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jiff::Timestamp;
 use tokio::sync::watch;
 
+use super::sent::Failure;
 use crate::refusals::answer::Obstacle;
 use alloy_formats::telemetry::{Page, write_metrics};
 use alloy_ownership::internal::timeouts::ANSWER_TIMEOUT;
 
 /// The longest wait for answers of an endpoint that did not take the last request.
 const AWAY_PATIENCE: Duration = Duration::from_millis(500);
+/// The most characters of an answer in the label of a metric.
+const LABEL_CHARACTERS: usize = 200;
 
 /// The current state of the endpoint's answers.
 #[derive(Debug, Default)]
@@ -24,6 +28,21 @@ struct State {
     /// The last refusal that does not go away by itself. It is kept until the endpoint takes a
     /// request again.
     refusal: Option<(Obstacle, String)>,
+    /// The requests that have failed and are retried, oldest first. Without one, nothing is reported.
+    retried: BTreeMap<u64, Retried>,
+}
+
+#[derive(Debug)]
+struct Retried {
+    since: Timestamp,
+    answer: String,
+    may_be_content: bool,
+}
+
+/// The entry of a request among those that are retried. It is removed when this is dropped.
+pub(crate) struct Listing {
+    state: watch::Sender<State>,
+    number: u64,
 }
 
 #[derive(Debug)]
@@ -38,7 +57,7 @@ impl EndpointStatus {
     pub(crate) fn takes(&self) {
         self.0.send_if_modified(|state| {
             let was_away = state.outage.is_some();
-            *state = State::default();
+            (state.outage, state.refusal) = (None, None);
             was_away
         });
     }
@@ -71,6 +90,40 @@ impl EndpointStatus {
         });
     }
 
+    /// Lists a request as retried, or updates its answer.
+    pub(crate) fn list(&self, listing: &mut Option<Listing>, failure: &Failure) {
+        self.0.send_modify(|State { retried, .. }| {
+            let Listing { number, .. } = listing.get_or_insert_with(|| Listing {
+                state: self.0.clone(),
+                number: retried.last_key_value().map_or(0, |(last, _)| last + 1),
+            });
+            let entry = Retried {
+                since: retried
+                    .get(number)
+                    .map_or_else(Timestamp::now, |known| known.since),
+                answer: match &failure.route.0 {
+                    Some(tenant) => format!("{} (tenant {tenant})", failure.why),
+                    None => failure.why.clone(),
+                },
+                may_be_content: failure.may_be_content(),
+            };
+            retried.insert(*number, entry);
+        });
+    }
+
+    /// Returns the different answers to the requests that are retried, oldest first.
+    pub(crate) fn answers(&self) -> Vec<String> {
+        let state = self.0.borrow();
+        let mut answers = Vec::from_iter(state.retried.values().map(|one| one.answer.clone()));
+        answers.dedup();
+        answers
+    }
+
+    /// True if an item may be the reason why a request is retried.
+    pub(crate) fn may_be_blocked(&self) -> bool {
+        self.0.borrow().blocked().is_some()
+    }
+
     /// True if the endpoint did not take the last request.
     pub(crate) fn is_away(&self) -> bool {
         self.0.borrow().outage.is_some()
@@ -88,7 +141,7 @@ impl EndpointStatus {
     /// A description of the refusal, with the endpoint's own error text.
     pub(crate) fn trouble(&self) -> Option<String> {
         let state = self.0.borrow();
-        let (obstacle, why) = state.refusal.as_ref()?;
+        let (obstacle, why) = state.current_refusal()?;
         Some(format!("{}: {why}", obstacle.lasting()?))
     }
 
@@ -96,10 +149,16 @@ impl EndpointStatus {
     /// [`EndpointStatus::trouble`] describes it.
     pub(crate) fn delay(&self) -> Option<String> {
         let state = self.0.borrow();
-        let Outage { since, error } = state.outage.as_ref().filter(|_| state.refusal.is_none())?;
-        Some(format!(
-            "the endpoint has taken no data since {since:.0}: {error}"
-        ))
+        let oldest = state.retried.values().next();
+        let Retried { since, answer, .. } = oldest.filter(|_| state.refusal.is_none())?;
+        Some(match &state.outage {
+            Some(Outage { since, error }) => {
+                format!("the endpoint has taken no data since {since:.0}: {error}")
+            }
+            None => {
+                format!("a request has failed since {since:.0}, while others are taken: {answer}")
+            }
+        })
     }
 
     /// Returns a receiver that can wait for the next change.
@@ -107,13 +166,23 @@ impl EndpointStatus {
         self.0.subscribe()
     }
 
-    /// Writes one metric for each kind of refusal that does not go away by itself.
+    /// Writes one metric for each kind of refusal that does not go away by itself, and one for a blocked request.
     pub(crate) fn collect(&self, page: &mut Page, labels: &[(&str, &str)]) {
-        let refused = self
-            .0
-            .borrow()
-            .refusal
-            .as_ref()
+        let state = self.0.borrow();
+        let blocked = state.blocked();
+        let answer = blocked.map_or("", |blocked| &blocked.answer);
+        let answer = String::from_iter(answer.chars().take(LABEL_CHARACTERS));
+        let seconds = blocked.map_or(0, |one| {
+            Timestamp::now().duration_since(one.since).as_secs()
+        });
+        page.labelled(labels, |page| {
+            write_metrics! { page,
+                /// Time for which the oldest request has failed with an answer that one of its items may have caused.
+                gauge("alloy_endpoint_blocked_seconds", answer = answer.as_str()) = seconds.max(0) as u64,
+            }
+        });
+        let refused = state
+            .current_refusal()
             .map(|(obstacle, _)| obstacle.reported());
         for (obstacle, name, _) in Obstacle::LASTING {
             page.labelled(labels, |page| {
@@ -126,15 +195,65 @@ impl EndpointStatus {
     }
 }
 
+impl State {
+    fn current_refusal(&self) -> Option<&(Obstacle, String)> {
+        self.refusal.as_ref().filter(|_| !self.retried.is_empty())
+    }
+
+    fn blocked(&self) -> Option<&Retried> {
+        self.retried.values().find(|one| one.may_be_content)
+    }
+}
+
+impl Drop for Listing {
+    fn drop(&mut self) {
+        self.state
+            .send_modify(|state| _ = state.retried.remove(&self.number));
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn fail(status: &EndpointStatus, obstacle: Obstacle, why: &str) -> Option<Listing> {
+        let failure = Failure {
+            obstacle,
+            why: why.to_owned(),
+            after: None,
+            route: (None, None),
+        };
+        let mut listing = None;
+        status.refuses(obstacle, why);
+        status.list(&mut listing, &failure);
+        listing
+    }
+
+    #[test]
+    fn a_failure_is_described_for_as_long_as_its_request_is_retried() {
+        let status = EndpointStatus::default();
+        let listing = fail(&status, Obstacle::Unavailable, "no way");
+        status.takes();
+        let delay = status.delay().unwrap();
+        assert!(delay.ends_with("while others are taken: no way"), "{delay}");
+        assert!(status.may_be_blocked());
+        drop(listing);
+        assert_eq!(status.delay(), None);
+        for obstacle in [Obstacle::Unreachable, Obstacle::Credentials] {
+            drop(fail(&status, obstacle, "no way"));
+            assert_eq!((status.delay(), status.trouble()), (None, None));
+        }
+    }
 
     #[test]
     fn an_outage_is_described_until_the_endpoint_takes_data() {
         let endpoint_status = EndpointStatus::default();
         let changes = endpoint_status.subscribe();
-        endpoint_status.refuses(Obstacle::Unavailable, "connection refused");
+        let listing = fail(
+            &endpoint_status,
+            Obstacle::Unavailable,
+            "connection refused",
+        );
         let delay = endpoint_status.delay().unwrap();
         assert!(
             delay.starts_with("the endpoint has taken no data since 2"),
@@ -153,6 +272,7 @@ mod tests {
                 .ends_with("401 Unauthorized")
         );
         endpoint_status.takes();
+        drop(listing);
         assert!(
             !endpoint_status.is_away()
                 && endpoint_status.delay().is_none()

@@ -124,7 +124,7 @@ async fn a_failing_tenant_waits_in_order_through_a_restart_and_stops_no_other() 
         let sending = setup.send();
         setup.set_tenant_aside().await;
         let problem = eventually("it is reported", async || setup.problem()).await;
-        assert!(problem.contains(": no way"), "{problem}");
+        assert!(problem.contains(": no way (tenant a)"), "{problem}");
         sending.crash().await;
         drop(setup.outbox);
 
