@@ -8,6 +8,7 @@ use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use hyper_util::client::legacy::connect::capture_connection;
 use tokio::sync::watch;
 
 use super::aside::Skip;
@@ -206,6 +207,7 @@ impl Client {
             work.set("url.full", &url);
             work.set("http.request.body.size", request.body().len());
         }
+        let connection = capture_connection(&mut request);
         let outcome =
             match tokio::time::timeout(self.endpoint.timeout, self.http.send(request)).await {
                 Ok(Ok(response)) => self.judge(response, newer).await,
@@ -228,6 +230,12 @@ impl Client {
                     after: None,
                 },
             };
+        // A balancer of connections would give each retry to the same backend. A rate limit is that of all backends.
+        if matches!(outcome, Outcome::Later { obstacle, .. } if obstacle != Obstacle::TooManyRequests)
+            && let Some(connection) = &*connection.connection_metadata()
+        {
+            connection.poison();
+        }
         if let (Some(work), Some(why)) = (&mut work, outcome.trouble()) {
             work.failed(why);
         }

@@ -1,9 +1,13 @@
-//! Several backends behind one log.
+//! Several backends behind one log, or behind one address.
 
+use std::net::SocketAddr;
 use std::sync::Mutex;
 
+use alloy_testing::server::{Body, Handler, HangUp, Server, answer};
 use alloy_testing::wait::until_async;
-use http::Uri;
+use http::{Request, Response, Uri};
+use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
 
 use super::*;
 
@@ -67,4 +71,36 @@ async fn each_lane_has_its_backend_and_gets_another_when_that_is_gone() {
     world.counts(|counts| counts.samples == 3).await;
     wait_for_count(&outbox, |metrics| &metrics.sent_items, 4).await;
     sending.stop().await;
+}
+
+/// A balancer that gives its first connection to a backend that fails. It notes the connection of each request.
+#[derive(Default)]
+struct Balancer(Mutex<Vec<SocketAddr>>);
+
+impl Handler for Balancer {
+    async fn handle(
+        &self,
+        client: SocketAddr,
+        request: Request<Incoming>,
+    ) -> Result<Response<Body>, HangUp> {
+        request.into_body().collect().await.map_err(|_| HangUp)?;
+        let mut clients = self.0.lock().unwrap();
+        clients.push(client);
+        Ok(answer(if client == clients[0] { 503 } else { 204 }, ""))
+    }
+}
+
+#[tokio::test]
+async fn a_retry_after_a_server_error_uses_a_new_connection() {
+    let mut world = World::new().await;
+    let balancer = Arc::new(Balancer::default());
+    let server = Server::start(([127, 0, 0, 1], 0).into(), balancer.clone());
+    let server = server.await.unwrap();
+    world.options.endpoint.url = format!("http://{}/", server.address()).parse().unwrap();
+    let outbox = world.open().await;
+    accept(&outbox, 0..10).await;
+    let sending = send(&outbox);
+    wait_for_count(&outbox, |metrics| &metrics.sent_items, 10).await;
+    sending.stop().await;
+    assert_eq!(balancer.0.lock().unwrap().len(), 2);
 }
