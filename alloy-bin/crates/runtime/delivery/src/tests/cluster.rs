@@ -671,3 +671,21 @@ async fn a_tenant_that_fails_alone_keeps_its_copy_and_survives_its_member() {
     };
     eventually("the other member sends the copy", is_stored).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn data_that_waits_apart_is_no_duplicate_of_the_rest_of_its_scrape_after_a_hand_over() {
+    let mut world = World::new().await;
+    let store = store::Store::of(&mut world).await;
+    store.refuse(|sample| (sample.metric == "bad").then_some((503, "")));
+    let ([one, _two], [leaving, _sending]) = pair(&world, DEFAULT).await;
+    one.accept(shared_lane(1), 1..10).await;
+    store.has(9).await;
+    let mut pieces = vec![record("bad", shared_lane(1), 5)];
+    let set_aside = one.outbox.sender.set_aside().clone();
+    let level = crate::wal::set_aside::Level::Resent;
+    set_aside.append(level, &mut pieces, None).await.unwrap();
+    let left = one.leave(leaving, PATIENCE).await;
+    assert_eq!(left.undelivered_records(), 0);
+    store.refuse(|_| None);
+    store.has(10).await;
+}

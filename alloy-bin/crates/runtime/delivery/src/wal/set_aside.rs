@@ -24,6 +24,7 @@ use twox_hash::XxHash3_64;
 pub use self::requests::{SetAsideFolder, SetAsideRequest};
 use super::endpoint_log::{EndpointLog, Segments, first_group};
 use crate::{Error, LogState, Options, Piece};
+use alloy_formats::telemetry::lane_key;
 use alloy_ownership::internal::lock;
 
 const PREFIX_BYTES: usize = 9;
@@ -186,7 +187,11 @@ impl SetAside {
             let Some((piece, _)) = record.as_ref().and_then(Piece::decode) else {
                 continue;
             };
-            let piece = without_prefix(piece);
+            // IMPORTANT: the rest of its scrape is delivered, so in a shared lane the piece would count as a duplicate.
+            let piece = Piece {
+                lane: lane_key(piece.lane),
+                ..without_prefix(piece)
+            };
             let Ok((end, round)) = self.own.append(std::slice::from_ref(&piece)) else {
                 return;
             };
