@@ -1,8 +1,9 @@
 //! Delivery makes progress with every sink, although no answer is known. After an outage, a model receiver has a hidden
 //! limit of size, a time for each item, items that it never takes, a rate limit and a rule of order. It signals each
-//! with a random status. At first it also has a partial outage: a dead shard, random failures, or lost answers.
+//! with a random status, and the limit of size with one that halves a request. At first it also has a partial outage: a
+//! dead shard, random failures, or lost answers.
 //!
-//! Items that get a refusal are counted. Items that get any other answer hold back only their own series, and arrive when
+//! Items that get a refusal are counted. Items that get any other answer wait, with the data behind them, and arrive when
 //! the receiver is repaired. `PROGRESS_SEED` chooses other receivers.
 #![cfg(all(feature = "otelcol", feature = "pyroscope"))]
 
@@ -44,6 +45,10 @@ const STATUSES: [(u16, u32); 10] = [
     (503, 14),
     (504, 4),
 ];
+/// The statuses after which a request is halved.
+const TOO_LARGE: [(u16, u32); 5] = [(400, 3), (413, 11), (422, 9), (429, 8), (504, 4)];
+/// The failures of bad items after which the receiver is repaired, unless it refuses them.
+const FAILURES_UNTIL_REPAIR: usize = 30;
 const OUTAGE: (u16, u32) = (503, 14);
 const LOST_ANSWER: (u16, u32) = (504, 4);
 
@@ -99,8 +104,8 @@ struct Receiver {
     rules: Rules,
     random: Random,
     is_away: bool,
-    /// True if the receiver takes the bad items.
-    is_repaired: bool,
+    /// The requests that have failed because of a bad item.
+    bad_requests: usize,
     /// The time at which the rate limit has no debt.
     paid_at: Instant,
     newest: HashMap<usize, usize>,
@@ -120,7 +125,7 @@ impl Rules {
         }
         Rules {
             items_max: 5 + random.index(100),
-            too_large: random.pick(&STATUSES),
+            too_large: random.pick(&TOO_LARGE),
             items_in_time: 30 + random.index(100),
             bad,
             is_bad: random.pick(&STATUSES),
@@ -165,11 +170,13 @@ impl Receiver {
             self.failed += 1;
             return Some(OUTAGE);
         }
+        let is_repaired = !rules.refuses_bad_items() && self.bad_requests >= FAILURES_UNTIL_REPAIR;
         if items.len() > rules.items_max {
             return Some(rules.too_large);
         } else if items.len() > rules.items_in_time {
             return None;
-        } else if !self.is_repaired && items.iter().any(|item| rules.bad.contains(item)) {
+        } else if !is_repaired && items.iter().any(|item| rules.bad.contains(item)) {
+            self.bad_requests += 1;
             return Some(rules.is_bad);
         }
         let disorder = match self.sink {
@@ -199,17 +206,8 @@ impl Receiver {
 
     /// Returns the items that have to arrive by now, and have not.
     fn missing(&self) -> Vec<usize> {
-        let Rules { bad, .. } = &self.rules;
-        let series = |item: usize| match self.sink {
-            Sink::OtlpSpans => item,
-            Sink::OtlpLogs => item % SERVICES,
-            _ => item % SERIES,
-        };
-        let may_be_missing = |item: usize| match self.rules.refuses_bad_items() {
-            true => bad.contains(&item),
-            false if self.is_repaired => false,
-            false => bad.range(..=item).any(|bad| series(*bad) == series(item)),
-        };
+        let rules = &self.rules;
+        let may_be_missing = |item: usize| rules.refuses_bad_items() && rules.bad.contains(&item);
         let is_missing = |item: &usize| !self.stored.contains(item) && !may_be_missing(*item);
         (0..ITEMS).filter(is_missing).collect()
     }
@@ -458,7 +456,7 @@ async fn check(seed: u64, round: usize) {
             sink,
             rules: Rules::new(&mut random, round + sink as usize),
             random: Random::new(seed),
-            is_repaired: false,
+            bad_requests: 0,
             failed: 0,
             is_away: true,
             paid_at: Instant::now(),
@@ -539,7 +537,7 @@ async fn check(seed: u64, round: usize) {
             } else {
                 0
             };
-            let mut receiver = receiver(sink);
+            let receiver = receiver(sink);
             let Receiver {
                 rules,
                 requests,
@@ -555,9 +553,7 @@ async fn check(seed: u64, round: usize) {
             } else {
                 0
             };
-            if is_stored && refused == 0 && !receiver.is_repaired {
-                receiver.is_repaired = true;
-            } else if is_stored && counted >= refused {
+            if is_stored && counted >= refused {
                 println!("{state}, {first} items");
                 assert_eq!(counted, refused, "{state}");
                 assert!(

@@ -449,7 +449,7 @@ async fn a_request_of_which_nothing_is_stored_loses_only_its_bad_items() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_item_that_always_fails_is_given_up_only_at_a_configured_limit() {
+async fn an_item_that_always_fails_is_given_up_only_at_a_configured_limit_or_by_a_command() {
     let world = World::start(Behaviour::RefusesBad(500)).await;
     let items = items(0..12, |number| [0, 3].contains(&number));
     world.push(&items[..1]).await;
@@ -464,26 +464,33 @@ async fn an_item_that_always_fails_is_given_up_only_at_a_configured_limit() {
         "this may be an outage"
     );
     world.push(&items[1..]).await;
-    world.assert_good_are_stored(&items).await;
     // Remote write has no such limit.
-    let has_limit = |sink| sink != Sink::RemoteWrite;
+    let lost = |sink| if sink == Sink::RemoteWrite { 0 } else { 2 };
     world
-        .until("the bad items are given up or set aside", |sink| {
-            let aside = world.metric(sink, "alloy_endpoint_set_aside_items");
-            (world.rejected(sink), aside) == if has_limit(sink) { (2, 0) } else { (0, 2) }
+        .until("the bad items are given up", |sink| {
+            world.rejected(sink) == lost(sink)
         })
         .await;
-    let is_named = || {
-        world
-            .run(&["doctor", &format!("--url=http://{}", world.address)])
-            .contains("item_bad_003")
-    };
-    until_async("the doctor names them", [&world.agent], is_named).await;
-    let folder = world.folder.path().to_str().expect("text");
-    let said = world.run(&["tools", "set-aside", "drop", folder]);
-    assert!(said.contains("drops the data at its next retry"), "{said}");
-    let is_counted = || world.metric(Sink::RemoteWrite, "reason=\"dropped_by_command\"") == 2;
-    until_async("they are dropped", [&world.agent], is_counted).await;
+    let report = world.run(&["doctor", &format!("--url=http://{}", world.address)]);
+    assert!(report.contains("status 500"), "{report}");
+    let blocked = "alloy_endpoint_blocked_seconds";
+    let is_measured = || world.metric(Sink::RemoteWrite, blocked) > 0;
+    until_async("the alert has its metric", [&world.agent], is_measured).await;
+    let (_, command) = report.split_once("run `alloy tools").expect(&report);
+    let (command, _) = command.split_once('`').expect(&report);
+    let words = std::iter::once("tools").chain(command.split_whitespace());
+    let said = world.run(&Vec::from_iter(words));
+    assert!(
+        said.contains("skips the failing items at its next retry"),
+        "{said}"
+    );
+    world.assert_good_are_stored(&items).await;
+    world
+        .until(
+            "all bad items are given up, and nothing is blocked",
+            |sink| (world.rejected(sink), world.metric(sink, blocked)) == (2, 0),
+        )
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
