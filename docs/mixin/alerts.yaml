@@ -57,13 +57,21 @@ groups:
         annotations:
           summary: "{{ $labels.component_id }} on {{ $labels.instance }} is {{ $value | humanizeDuration }} behind."
           description: The endpoint is down, refuses data, or is too slow. Nothing is lost while the WAL has room. The page /delivery shows how much is used.
+      - alert: AlloyDeliveryBlocked
+        expr: alloy_endpoint_blocked_seconds > 300
+        labels: { severity: warning }
+        annotations:
+          summary: "A request of {{ $labels.component_id }} on {{ $labels.instance }} keeps failing: {{ $labels.answer }}"
+          description: >-
+            The data behind it waits in the WAL. Repair the endpoint. If it works and will never take some items, run
+            `alloy tools set-aside skip DIRECTORY` with the folder that `alloy doctor` names.
       - alert: AlloyDataSetAside
         expr: alloy_endpoint_set_aside_items > 0
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.component_id }} on {{ $labels.instance }} has set {{ $value | humanize }} items aside."
-          description: The endpoint keeps failing for some series, streams or tenants, and takes the others. `alloy doctor` names them.
+          description: The endpoint keeps failing for a tenant, or for data that is sent again. `alloy doctor` has its answer. `alloy tools set-aside` skips or drops the data.
       - alert: AlloyLogNearlyFull
         expr: alloy_wal_disk_bytes / alloy_wal_limit_bytes > 0.8 and alloy_wal_lag_bytes / alloy_wal_limit_bytes > 0.5
         for: 5m

@@ -36,6 +36,21 @@ tests:
             exp_annotations:
               summary: The WAL of full on a is 90% full.
               description: At the limit, log files are not read and new samples are lost.
+  - name: a request that has failed for long, and one that has just begun to
+    interval: 1m
+    input_series:
+      - { series: 'alloy_endpoint_blocked_seconds{instance="a", component_id="old", answer="status 500: no way"}', values: "0+60x10" }
+      - { series: 'alloy_endpoint_blocked_seconds{instance="a", component_id="new", answer="status 503"}', values: "20x10" }
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: AlloyDeliveryBlocked
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a, component_id: old, answer: "status 500: no way" }
+            exp_annotations:
+              summary: "A request of old on a keeps failing: status 500: no way"
+              description: >-
+                The data behind it waits in the WAL. Repair the endpoint. If it works and will never take some items, run
+                `alloy tools set-aside skip DIRECTORY` with the folder that `alloy doctor` names.
   - name: a refused configuration
     interval: 1m
     input_series:
