@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """Prometheus is the yardstick for partial outages: the agent and a real Prometheus scrape the same pages, and write through one faulty proxy to a real store.
 
-Each fault has its own pages and its own queue in both senders, and all faults last for --seconds. The agent must lose no more samples than Prometheus,
-be at most one interval later, and send at most three times as many requests that fail. Both have their default settings, except that Prometheus retries
-after status 429, as the agent does. --seed chooses the requests that fail.
+Each fault has its own pages and its own queue in both senders, and all faults last for --seconds. The agent must lose no sample, be at most one
+interval later, and send at most three times as many requests that fail, or 1.5 times as many beside a dead shard. Both have their default settings, except
+that Prometheus retries after status 429, as the agent does. --seed chooses the requests that fail.
 """
 
 import collections
@@ -255,7 +255,8 @@ def test() -> None:
             f"{catch_up_s[0]:5.1f} / {catch_up_s[1]:<5.1f} s {ours.failed:5} / {theirs.failed}"
         )
         is_later = any(own > other + INTERVAL_S for own, other in (late_s, catch_up_s))
-        if losses[0] > losses[1] or is_later or ours.failed > 3 * theirs.failed:
+        failed_max = (1.5 if fault == "dead_shard" else 3) * theirs.failed
+        if losses[0] > 0 or is_later or ours.failed > failed_max:
             worse.append(fault)
     if worse:
         fail(f"the agent does worse than Prometheus under {', '.join(worse)}")
