@@ -20,7 +20,6 @@ const POSITION_HOLDERS: usize = 3;
 
 const WRONG_CLOCK: &str = "Smaller cases: a clock is wrong";
 const UNSYNCED: &str = "Lines of files: the power fails beside a slow disk, or right after a kill";
-const SET_ASIDE: &str = "Data that an endpoint refuses: it is set aside";
 
 const _: () = assert!(DECISION_WAIT_MS == table::DECISION_WAIT_MS);
 
@@ -44,10 +43,6 @@ pub(crate) fn rules(stream: Stream) -> Rules {
 }
 
 impl Hit {
-    fn fails_some_requests(&self) -> bool {
-        matches!(self.fault.kind, Kind::DeadShard | Kind::FlakyEndpoint)
-    }
-
     /// Returns true if members work without each other. One blocked direction is enough if no third member is left.
     fn splits(&self, run: &Run) -> bool {
         self.fault.kind.is_partition() || self.fault.kind == Kind::OneWayLink && self.overlaps(run)
@@ -102,10 +97,6 @@ fn of_samples(run: &Run) -> Vec<Budget> {
         });
         budgets.push(Budget::new(hit.failure(), Harm::Doubled, twice));
     }
-    for hit in run.hits.iter().filter(|hit| hit.fails_some_requests()) {
-        let scrapes = set_aside_by_former_owners(hit, run);
-        budgets.push(Budget::new(hit.cause(SET_ASIDE), Harm::Lost, scrapes));
-    }
     for hit in run
         .hits
         .iter()
@@ -149,23 +140,7 @@ fn of_samples(run: &Run) -> Vec<Budget> {
             }
         }
     }
-    budgets.extend(of_lost_queues(run));
     budgets
-}
-
-/// Returns the scrapes that are set aside and whose target has moved since. The next owner does not wait for them.
-fn set_aside_by_former_owners(hit: &Hit, run: &Run) -> Vec<Item> {
-    let all = &run.history.items;
-    items(run, |item| {
-        let first = all[&item].accepted[0];
-        let later = all
-            .range(item..)
-            .take_while(|(other, _)| other.key == item.key);
-        let mut steps = later.flat_map(|(_, life)| &life.accepted);
-        run.set_aside.contains(&item.key)
-            && (hit.pending.contains(&item) || (hit.fault.at..=hit.fault.end()).contains(&first.at))
-            && steps.any(|step| step.by != first.by && step.at <= hit.fault.end() + TAKEOVER_MS)
-    })
 }
 
 /// Returns the single slots between two owners of a target. One whose clock is behind does not catch up on them.
@@ -211,42 +186,7 @@ fn of_shared_lines(run: &Run) -> Vec<Budget> {
         let lines = items(run, |item| window.contains(&item.due()));
         budgets.push(Budget::new(cause, Harm::Reread, lines));
     }
-    for hit in &run.hits {
-        if hit.fails_some_requests() {
-            let lines = passed_while_set_aside(hit, run);
-            budgets.push(Budget::new(hit.cause(SET_ASIDE), Harm::Reordered, lines));
-        }
-    }
-    budgets.extend(of_lost_queues(run));
     budgets
-}
-
-/// Data that is set aside has no copy, so it is lost with a volume.
-fn of_lost_queues(run: &Run) -> Vec<Budget> {
-    let mut budgets = Vec::new();
-    for hit in run.hits.iter().filter(|hit| hit.loses_volume()) {
-        let mut waiting = hit.backlog(run);
-        waiting.retain(|item| run.set_aside.contains(&item.key));
-        budgets.push(Budget::new(hit.cause(SET_ASIDE), Harm::Lost, waiting));
-    }
-    budgets
-}
-
-/// Returns the lines that are set aside and that another member's lines have passed. The next owner does not wait for them,
-/// also if one member has adopted both.
-fn passed_while_set_aside(hit: &Hit, run: &Run) -> Vec<Item> {
-    let is_adopted = |item: Item, stored_at: Ms| {
-        let mut adoptions = run.hits.iter().filter(|other| !other.hosts.is_empty());
-        adoptions.any(|other| other.pending.contains(&item) && other.fault.at <= stored_at)
-    };
-    items(run, |item| {
-        let stored = run.history.items[&item].stored.first();
-        let steps = stored.zip(run.history.overtaking(item));
-        run.set_aside.contains(&item.key)
-            && (hit.pending.contains(&item)
-                || (hit.fault.at..=hit.fault.end()).contains(&item.due()))
-            && steps.is_some_and(|(own, later)| own.by != later.by || is_adopted(item, own.at))
-    })
 }
 
 /// Lines are lost only with a volume, and read again only after a power failure.

@@ -1,8 +1,5 @@
 //! The checks that ask the members at the end of a run.
 
-use std::collections::BTreeSet;
-
-use alloy_cluster::Key;
 use serde_json::Value;
 
 use crate::evidence::Stream;
@@ -65,12 +62,6 @@ impl World {
             let finding = "Rolling: a rolling restart has not ended".to_owned();
             self.evidence.findings.push(finding);
         }
-        let lines = self.trace.lines();
-        let set_aside = lines.filter(|line| line.contains("data is set aside"));
-        let keys: BTreeSet<Key> = set_aside.filter_map(key_in_labels).collect();
-        for run in self.evidence.runs.values_mut() {
-            run.set_aside.clone_from(&keys);
-        }
         crate::clocks::note_passed_scrapes(&mut self.evidence);
         // A task that panics is started again, so only the log tells of it.
         if let Some(line) = self.trace.lines().find(|line| line.contains("panicked")) {
@@ -103,12 +94,4 @@ impl World {
             _ => false,
         }
     }
-}
-
-/// Finds the number of a target or a shared file in a log line with labels.
-fn key_in_labels(line: &str) -> Option<Key> {
-    let (_, rest) = line
-        .split_once("target=\\\"")
-        .or(line.split_once("shared/"))?;
-    rest.split(['\\', '.']).next()?.parse().ok()
 }

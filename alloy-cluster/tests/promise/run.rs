@@ -29,8 +29,6 @@ pub(crate) struct Run {
     pub(crate) passed_by_clocks: Vec<Item>,
     /// The requests that have reached the endpoint only when TCP sent them again. Only agents have them.
     pub(crate) retransmissions: Vec<Step>,
-    /// The keys of which an agent has set data aside.
-    pub(crate) set_aside: BTreeSet<Key>,
     /// The broken rules that concern no single item.
     pub(crate) leftovers: Vec<String>,
 }
