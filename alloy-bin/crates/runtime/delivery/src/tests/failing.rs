@@ -338,3 +338,25 @@ async fn a_late_series_after_a_failure_is_not_taken_for_a_lost_answer() {
     sending.stop().await;
     assert_eq!(store.stored().len(), 300);
 }
+
+#[tokio::test]
+async fn a_delay_is_reported_beside_healthy_lanes_and_ends_when_no_record_waits() {
+    let (world, store, outbox) = start_series(|options| options.batching.lanes = 2).await;
+    store.refuse(|sample| (sample.lane == 7).then_some((500, "no way")));
+    outbox.accept(&[record("a", 7, 0)]).await.unwrap();
+    let sending = send(&outbox);
+    store.gets(3).await;
+    outbox.accept(&[record("a", 8, 0)]).await.unwrap();
+    wait_for_count(&outbox, |metrics| &metrics.sent_items, 1).await;
+    let delay = outbox.delay().unwrap();
+    let command = format!("set-aside skip {}`", world.options.directory.display());
+    assert!(
+        delay.contains("no way") && delay.ends_with(&command),
+        "{delay}"
+    );
+    // No request succeeds after the last failure.
+    request(&world, SetAsideRequest::SkipByForce);
+    eventually("it ends", async || outbox.delay().is_none().then_some(())).await;
+    assert_eq!(outbox.log().lag_records, 0);
+    sending.stop().await;
+}

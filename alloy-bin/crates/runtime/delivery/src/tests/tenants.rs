@@ -108,6 +108,7 @@ async fn the_progress_in_a_shared_file_does_not_pass_a_tenant_that_is_behind() {
     let (mut world, store) = world().await;
     let progress = Arc::new(Progress::default());
     world.options.clearance = Some(progress.clone());
+    world.options.tenant_patience = Duration::ZERO;
     world.options.batching.deadline = Duration::ZERO;
     store.refuse(|sample| (sample.tenant == "limited").then_some((429, "")));
     let outbox = world.open().await;
@@ -134,6 +135,7 @@ async fn the_progress_in_a_shared_file_does_not_pass_a_tenant_that_is_behind() {
     }
     let sending = send(&outbox);
     wait_for_count(&outbox, |metrics| &metrics.sent_items, 2).await;
+    store.gets(store.requests() + 10).await;
     assert!(
         progress
             .0
