@@ -109,12 +109,12 @@ impl Tries {
             let _ = tokio::time::timeout_at(at, was_reset).await;
         }
         let mut shared = lock(&turns.shared);
-        let new = || {
-            (
-                Backoff::new(self.backoff.retry, self.backoff.policy),
-                Instant::now(),
-            )
+        // With the whole jitter, lanes that take turns would retry a third more often than `max_backoff` says.
+        let policy = Policy {
+            backoff_jitter: self.backoff.policy.backoff_jitter / 2.0,
+            ..self.backoff.policy
         };
+        let new = || (Backoff::new(self.backoff.retry, policy), Instant::now());
         let (backoff, next_try) = shared.get_or_insert_with(new);
         *next_try = Instant::now() + backoff.next(None).min(RETRY_AFTER_MAX);
     }
