@@ -140,7 +140,13 @@ fn a_rollout_ends_with_one_version_and_doubles_nothing() {
 fn a_seed_gives_the_same_run_each_time() {
     learn_offsets();
     // The agents of this seed have files and pushes.
-    let schedule = Schedule::parse("seed 7, 3 members\n8000 to 20000 ms: FlakyEndpoint (0)\n10000 to 15000 ms: Kill (0)\n18000 to 19000 ms: Restart (1)").unwrap();
+    let schedule = Schedule::parse(
+        "seed 7, 3 members
+          8000 to 20000 ms: FlakyEndpoint (0)
+         10000 to 15000 ms: Kill (0)
+         18000 to 19000 ms: Restart (1)",
+    )
+    .unwrap();
     let [one, other] = [(); 2].map(|()| {
         let mut world = World::new(&schedule);
         world.run_until(REPEATED_MS);
