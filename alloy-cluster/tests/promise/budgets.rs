@@ -131,21 +131,20 @@ impl Hit {
             Kind::KillAll => "… and no other member can work",
             _ if self.overlaps(run) => OVERLAP,
             Kind::FullDisk | Kind::Unlisted => UNABLE,
-            Kind::SmallLog => "… while its WAL is at its limit",
             Kind::OneWayLink => "… in one direction",
             _ => DEATH,
         })
     }
 
-    /// Returns true if one member dies, and no other fault of a member is near. The others notice that within an interval,
-    /// and make up for the slot that has passed.
-    fn is_single_death(&self, run: &Run) -> bool {
-        use Kind::{Damage, Kill, LostDisk, LostNode, PowerFailure, Stall};
-        let dies = matches!(
+    /// Returns false for a death or a full log, if no other fault of a member is near. The others take over within an
+    /// interval, and make up for the slot that has passed.
+    fn may_miss_slots(&self, run: &Run) -> bool {
+        use Kind::{Damage, Kill, LostDisk, LostNode, PowerFailure, SmallLog, Stall};
+        let is_made_up = matches!(
             self.fault.kind,
-            Kill | PowerFailure | Damage | LostDisk | LostNode | Stall
+            Kill | PowerFailure | Damage | LostDisk | LostNode | Stall | SmallLog
         );
-        dies && !self.overlaps(run)
+        !is_made_up || self.overlaps(run)
     }
 
     /// Returns true if another fault of a member comes before the cluster has recovered from this one, or the reverse.
@@ -243,7 +242,7 @@ pub(crate) fn waiting(run: &Run) -> Vec<Item> {
 fn of_fault(hit: &Hit, run: &Run) -> Vec<Budget> {
     let (at, end) = (hit.fault.at, hit.fault.end());
     let mut budgets = Vec::new();
-    if let Some(until) = interruption(hit, run).filter(|_| !hit.is_single_death(run)) {
+    if let Some(until) = interruption(hit, run).filter(|_| hit.may_miss_slots(run)) {
         let cause = hit.interruption(run);
         let from = *cause.window("scrapes", Harm::Missed).start();
         let slots = due(hit.keys.clone(), from..=until);
@@ -327,8 +326,10 @@ fn of_death(hit: &Hit, run: &Run, until: Ms) -> Vec<Budget> {
             accepted(run, &hit.processes, at - LAST_MS - ROW_MS..=until),
         ),
         Budget::of_kinds(if is_slow { overlap } else { cause }, Harm::Doubled, sent),
-        Budget::of_kinds(cause, Harm::Reordered, last),
     ];
+    if hit.fault.kind != Kind::FullDisk {
+        budgets.push(Budget::of_kinds(cause, Harm::Reordered, last));
+    }
     // The confirmation of a member that returns can overtake the news that its copy is adopted.
     let returns_to_late_messages = run.hits.iter().any(|Hit { fault, .. }| {
         fault.kind == Kind::LateMessages && (fault.at..=fault.end()).contains(&hit.fault.end())
