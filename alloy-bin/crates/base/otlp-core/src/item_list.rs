@@ -6,10 +6,10 @@ use super::packing::{Packing, unpack_piece};
 use super::part::chosen_items;
 use super::value::{all, fields, last};
 use super::{OtlpItem, for_each_otlp_item};
+use alloy_formats::Part;
 use alloy_formats::proto::otlp::{data_point, metric, metric_data};
 use alloy_formats::telemetry::{OtlpBatch, Signal};
 use alloy_formats::wire::Field;
-use alloy_formats::{Part, hex};
 
 /// A decompressed piece.
 #[doc(hidden)]
@@ -81,15 +81,6 @@ impl ItemList {
         keys
     }
 
-    /// Names the series, the stream or the trace of the first item for an operator.
-    pub fn first_name(&self) -> Option<String> {
-        let mut first = None;
-        for_each_otlp_item(&self.batch, |item| {
-            _ = first.get_or_insert_with(|| name(item))
-        });
-        first
-    }
-
     /// Makes a piece of the items at these places, which are in ascending order.
     pub fn part(&self, places: &[u32]) -> Part {
         let message = chosen_items(&self.batch, places);
@@ -98,20 +89,6 @@ impl ItemList {
             items: places.len() as u32,
         }
     }
-}
-
-fn name(item: &OtlpItem<'_, '_>) -> String {
-    let what = match item.signal {
-        Signal::Metrics => {
-            let pairs = item.attributes.iter();
-            let pairs = pairs.map(|(name, value)| format!("{name}={:?}", value.to_text()));
-            format!("{}{{{}}}", item.name(), Vec::from_iter(pairs).join(", "))
-        }
-        Signal::Traces => format!("trace {}", hex(item.trace_id())),
-        Signal::Logs => "the logs".to_owned(),
-    };
-    let service = item.resource.text("service.name").unwrap_or_default();
-    format!("{what} of service {service:?}")
 }
 
 fn service(item: &OtlpItem<'_, '_>) -> u64 {
