@@ -89,7 +89,7 @@ enum Command {
         #[command(flatten)]
         flags: Box<RunFlags>,
         #[command(flatten)]
-        more: MoreFlags,
+        more: Box<MoreFlags>,
     },
     /// Checks configurations and reports all errors, without running anything.
     #[command(after_help = validate::AFTER_HELP)]
@@ -177,7 +177,7 @@ pub fn main_from(arguments: impl IntoIterator<Item: Into<OsString>>) -> ExitCode
         }
     };
     let result = match cli.command {
-        Command::Run { flags, more } => crate::run::run_with(*flags, more),
+        Command::Run { flags, more } => crate::run::run_with(*flags, *more),
         Command::Validate(flags) => validate::run(&flags),
         Command::Test(flags) => test::run(&flags),
         Command::Cluster(flags) => cluster::run(&flags),
