@@ -71,8 +71,10 @@ fn is_rebound(request: &Request, hosts: &[String]) -> bool {
     let Some(PlainAddress(local)) = request.extensions().get() else {
         return false;
     };
-    // A page can replace these headers in requests to its own site, but cannot remove them.
-    let may_be_browser = has_language(request) || has_browser_name(request);
+    // A page can replace `Accept-Language`, but cannot remove it. Node.js sends it, too, but with `Sec-Fetch-Mode` alone.
+    let is_node =
+        header(request, "sec-fetch-mode").is_some() && header(request, "sec-fetch-site").is_none();
+    let may_be_browser = has_language(request) && !is_node || has_browser_name(request);
     if !may_be_browser || !local.ip().to_canonical().is_loopback() {
         return false;
     }
@@ -105,7 +107,8 @@ fn has_language(request: &Request) -> bool {
 }
 
 fn has_browser_name(request: &Request) -> bool {
-    header(request, "user-agent").is_some_and(|name| name.starts_with("Mozilla/"))
+    let name = header(request, "user-agent").unwrap_or_default();
+    name.starts_with("Mozilla/") && !name.contains("PowerShell/")
 }
 
 fn header<'a>(request: &'a Request, name: &str) -> Option<&'a str> {
@@ -174,8 +177,8 @@ mod tests {
     fn programs_proxies_and_the_address_bar_work() {
         check("127.0.0.1 GET alias:12345 /-/reload", "", None);
         check("127.0.0.1 POST alias:12345 /-/reload", "user-agent: curl/8", None);
-        check("127.0.0.1 GET localhost:12345 /-/reload", "user-agent: Mozilla/5.0 PowerShell/7", None);
-        check("127.0.0.1 GET localhost:12345 /-/reload", "user-agent: node, accept-language: *, sec-fetch-mode: cors", None);
+        check("127.0.0.1 GET alias:12345 /-/reload", "user-agent: Mozilla/5.0 PowerShell/7", None);
+        check("127.0.0.1 GET alias:12345 /-/reload", "user-agent: node, accept-language: *, sec-fetch-mode: cors", None);
         check("127.0.0.1 GET localhost:12345 /-/reload", "BROWSER, sec-fetch-site: none", None);
         check("10.0.0.1 GET alloy.example.com:12345 /", "BROWSER", None);
         check("127.0.0.1 GET alloy.example.com /", "BROWSER, sec-fetch-site: same-origin", None);
