@@ -311,7 +311,7 @@ impl Staging {
             );
             fault = &REFUSED;
         } else if status.accepted.is_none() {
-            detail += &format!(" has to pass a trial on another member. {running}");
+            detail += &format!(" waits for a trial on another member. {running}");
         } else if let Some(first) = awaited.first() {
             detail += &format!(
                 " waits at most five minutes for members with other files ({}), such as {first}",

@@ -20,7 +20,7 @@ use super::announcement::{Stage, Status};
 
 /// The number of earlier versions that load without a trial. Helm keeps as many revisions.
 const EARLIER_MAX: usize = 10;
-/// The longest wait for members that have the same accepted version and other files. A kubelet brings files within two minutes.
+/// The longest wait for other members to have the same files. A kubelet brings files within two minutes.
 const FILES_PATIENCE: Duration = Duration::from_secs(300);
 /// The time in which a refusal takes back a version that a member runs without a trial. It covers the wait for files, and
 /// the trials of the others. Later, one outdated member must not be able to stop a whole cluster.
@@ -64,7 +64,7 @@ pub struct Rollout {
     provisional: Option<Provisional>,
     /// True if the member has started with its version while others ran another one. A return to it needs a trial.
     is_ahead: bool,
-    /// The time since which other members have other files.
+    /// The time since which the member waits for others to have its files.
     awaiting_since: Option<Instant>,
 }
 
@@ -154,9 +154,8 @@ impl Rollout {
     /// Handles the version that the member's files have now, with [its unset variables](Status::unset_variables). `None`
     /// stands for invalid files. Only a revert interrupts a trial, so call this again at each step.
     pub fn handle_files(&mut self, files: Option<(&str, u64)>) {
-        let accepted = self.own.accepted.clone();
         let Some((version, unset_variables)) = files else {
-            if let Some(accepted) = accepted
+            if let Some(accepted) = self.own.accepted.clone()
                 && self.own.is_pending()
                 && !self.own.stage.is_on_trial()
             {
@@ -170,7 +169,6 @@ impl Rollout {
                 return;
             }
             self.provisional = None;
-            self.is_starting |= accepted.is_none();
             self.turn_to(version);
             self.is_revert = is_revert;
         }
@@ -240,7 +238,7 @@ impl Rollout {
             (self.own.stage, self.own.reason) = (Stage::Refused, reason.to_owned());
         } else if peers.iter().any(|(_, it)| it.has_passed_everywhere()) {
             self.accept(Stage::Accepted);
-        } else if self.may_start_with_files(members, &peers) {
+        } else if self.may_start_with_files(now, members) {
             self.start_with_files(now, members);
         } else if self.own.stage == Stage::Refused || awaits_files && self.own.stage.is_on_trial() {
             self.own.stage = Stage::Observing;
@@ -272,36 +270,48 @@ impl Rollout {
     }
 
     /// True if a member that runs nothing yet has no trial to wait for.
-    fn may_start_with_files(&self, members: &[Member], peers: &[&Member]) -> bool {
-        let is_disputed = peers
-            .iter()
-            .any(|(_, status)| status.is_pending() && status.accepted.is_some());
-        if let Some(saved) = &self.own.accepted {
-            let is_in_use = self.others(members).any(|(_, it)| it.has_accepted(saved));
-            return self.is_starting && !is_disputed && !is_in_use;
-        }
-        // A member that has begun to wait goes on waiting if the files of the others are reverted before its own.
-        self.is_starting && !is_disputed
-            || peers.iter().any(|(_, it)| it.stage == Stage::Passed)
-            || !self.runs_another_version(members)
+    fn may_start_with_files(&self, now: Instant, members: &[Member]) -> bool {
+        let is_in_use = |version| self.others(members).any(|(_, it)| it.has_accepted(version));
+        let may_start = match &self.own.accepted {
+            Some(saved) => self.is_starting && !is_in_use(saved),
+            None => self.is_starting || is_in_use(&self.own.version) || self.has_waited(now),
+        };
+        let peers = self.peers(members);
+        let has_one_passed = peers.iter().any(|(_, it)| it.stage == Stage::Passed);
+        may_start && !self.is_disputed(members) || has_one_passed && self.own.accepted.is_none()
+    }
+
+    /// True if a member that runs another version has this member's files, and has not accepted them.
+    fn is_disputed(&self, members: &[Member]) -> bool {
+        let mut peers = self.peers(members).into_iter();
+        peers.any(|(_, status)| status.is_pending() && status.accepted.is_some())
     }
 
     fn start_with_files(&mut self, now: Instant, members: &[Member]) {
         let saved = self.own.accepted.clone();
         self.accept(Stage::Accepted);
         self.own.work = 0;
-        self.is_ahead = self.runs_another_version(members);
+        let runs_another = |it: &Status| it.accepted.is_some() && it.accepted != self.own.accepted;
+        let is_ahead = self.others(members).any(|(_, it)| runs_another(it));
+        self.is_ahead = is_ahead;
         let until = now + PROVISIONAL_TIME;
         self.provisional = Some(Provisional { until, saved });
     }
 
-    /// Returns true as long as this member has to wait for the files of others.
+    /// Returns true as long as this member has to wait for others to have its files. Without an accepted version it needs
+    /// one that can try them: the member that has refused them may only be restarting.
     fn wait_for_files(&mut self, now: Instant, members: &[Member]) -> bool {
-        if self.awaited(members).is_empty() {
-            self.awaiting_since = None;
-            return false;
-        }
-        now < *self.awaiting_since.get_or_insert(now) + FILES_PATIENCE
+        let is_waiting = match self.own.accepted {
+            Some(_) => !self.awaited(members).is_empty(),
+            None => !self.is_disputed(members),
+        };
+        self.awaiting_since = is_waiting.then(|| self.awaiting_since.unwrap_or(now));
+        is_waiting && !self.has_waited(now)
+    }
+
+    fn has_waited(&self, now: Instant) -> bool {
+        self.awaiting_since
+            .is_some_and(|since| now >= since + FILES_PATIENCE)
     }
 
     /// Takes the next step of a trial.
@@ -363,12 +373,6 @@ impl Rollout {
         if self.earlier.len() > EARLIER_MAX {
             self.earlier.remove(0);
         }
-    }
-
-    /// True if another member has accepted another version than that in this member's files.
-    fn runs_another_version(&self, members: &[Member]) -> bool {
-        self.others(members)
-            .any(|(_, it)| it.accepted.is_some() && !it.has_accepted(&self.own.version))
     }
 
     /// Returns the other members with the same files. A member that would stop for a refusal leaves out those that lack one

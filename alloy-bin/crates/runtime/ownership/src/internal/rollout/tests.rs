@@ -428,6 +428,25 @@ fn a_member_without_a_saved_version_runs_nothing_while_its_files_are_refused() {
 }
 
 #[test]
+fn a_waiting_member_starts_untried_files_only_when_nobody_has_had_them_for_five_minutes() {
+    for has_other_files in [false, true] {
+        let mut world = World::new(NetworkOptions::healthy(1), &[0b11; 2]);
+        world.write(BAD, 0);
+        world.run_until("all refuse", PROMISED, World::all_refuse);
+        world.replace("m1");
+        match has_other_files {
+            true => world.agent("m1").files = UNREACHABLE,
+            false => world.network.leave("m0"),
+        }
+        world.run_for(FILES_PATIENCE - MOMENT);
+        assert_eq!(world.agent("m1").running, NOTHING);
+        world.run_for(WINDOW);
+        let agent = world.agent("m1");
+        assert_eq!(agent.running, agent.files);
+    }
+}
+
+#[test]
 fn a_member_without_a_saved_version_waits_for_the_first_trial() {
     for seed in seeds() {
         let mut world = World::new(NetworkOptions::healthy(seed), &[0b11; 3]);
