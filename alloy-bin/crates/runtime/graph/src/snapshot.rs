@@ -89,9 +89,8 @@ impl Snapshot {
         }
         let mut unset = 0;
         for (bit, name) in (0..u64::BITS).cycle().zip(names) {
-            let is_set =
-                std::env::vars_os().any(|(other, value)| other == name && !value.is_empty());
-            unset |= u64::from(!is_set) << bit;
+            let value = std::env::var_os(name).unwrap_or_default();
+            unset |= u64::from(value.is_empty()) << bit;
         }
         unset
     }

@@ -247,11 +247,9 @@ impl Staging {
             return Ok(());
         }
         if self.running.as_ref() != Some(&wanted) {
-            let earlier = self.rollout.earlier();
-            let is_replaced = self.running.as_ref().is_some_and(|it| earlier.contains(it));
             let purpose = match self.status().stage {
                 Stage::Trying | Stage::Passed => Purpose::Change,
-                Stage::Forced if is_replaced => Purpose::Intended,
+                Stage::Forced => Purpose::Intended,
                 _ => Purpose::Return,
             };
             let snapshot = &self.versions[&wanted].snapshot;

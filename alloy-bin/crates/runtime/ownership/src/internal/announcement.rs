@@ -105,10 +105,6 @@ impl Status {
         self.accepted.as_deref() == Some(version)
     }
 
-    pub(super) fn has_passed_everywhere(&self) -> bool {
-        self.stage == Stage::Accepted && self.work != 0
-    }
-
     pub(super) fn is_refused_by(&self, name: &str) -> bool {
         let finder = self.reason.split_once(": ").map(|(finder, _)| finder);
         self.stage == Stage::Refused && finder == Some(name)

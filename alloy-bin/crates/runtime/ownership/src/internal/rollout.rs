@@ -236,7 +236,11 @@ impl Rollout {
             // Only a new round or a new process ends this refusal.
         } else if let Some(reason) = refusal {
             (self.own.stage, self.own.reason) = (Stage::Refused, reason.to_owned());
-        } else if peers.iter().any(|(_, it)| it.has_passed_everywhere()) {
+        } else if peers
+            .iter()
+            .any(|(_, it)| it.stage == Stage::Accepted && it.work != 0)
+        {
+            // A member without work has merely started with the version, which proves nothing.
             self.accept(Stage::Accepted);
         } else if self.may_start_with_files(now, members) {
             self.start_with_files(now, members);
