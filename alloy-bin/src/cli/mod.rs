@@ -331,6 +331,7 @@ mod tests {
                 "cluster.join-addresses",
                 "config.leave-out",
                 "cluster.zone-labels",
+                "server.http.allowed-hosts",
             ]
             .contains(&name)
             {
