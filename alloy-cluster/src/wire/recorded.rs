@@ -7,7 +7,7 @@ pub(crate) const SESSION_20F842F: &str = include_str!("../../fixtures/20f842f/se
 pub(crate) const SESSION_0_2_0: &str = include_str!("../../fixtures/0.2.0/session.txt");
 /// The traffic from two agents of version 0.3.0, which copy their backlogs during an outage of the endpoints.
 pub(crate) const SESSION_0_3_0: &str = include_str!("../../fixtures/0.3.0/session.txt");
-/// The same from version 0.4.0, whose reports tell how late a member is.
+/// The traffic from two agents of version 0.4.0, whose reports tell how late a member is.
 pub(crate) const SESSION_0_4_0: &str = include_str!("../../fixtures/0.4.0/session.txt");
 
 /// One line of a recorded session.

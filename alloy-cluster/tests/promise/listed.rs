@@ -32,7 +32,7 @@ impl Listed {
     }
 
     /// Returns the reasons for which the test fails. A marked schedule has to have each violation that its mark names.
-    /// Its other violations do not count, because the further effects of a fault change with the timing of a build.
+    /// Other violations do not count, because the further effects of a fault change with the timing of a build.
     pub(crate) fn unexpected(&self, violations: &[String]) -> Vec<String> {
         if !self.is_marked() {
             return violations.to_vec();
