@@ -57,6 +57,8 @@ pub(crate) struct Search<'a> {
     needs_test: bool,
     /// The place of the item with which the endpoint is tested next.
     next_test: usize,
+    /// True if an item has been given up for its failures, which shows that they are no chance.
+    has_failing_item: bool,
 }
 
 #[derive(Default)]
@@ -65,8 +67,8 @@ struct Part {
     group: Group,
     /// The index of the split that has made the part.
     split: Option<usize>,
-    /// True if the part is a half of one whose failure has counted as a refusal.
-    is_refused: bool,
+    /// The failures of the part, if it is a half of one whose failure has counted as a refusal.
+    failures: Option<u8>,
 }
 
 /// A request that was split. If all its parts are taken, its size may have been the reason.
@@ -122,6 +124,7 @@ impl<'a> Search<'a> {
             unanswered: Vec::new(),
             needs_test: false,
             next_test: 0,
+            has_failing_item: false,
         }
     }
 

@@ -71,6 +71,27 @@ async fn bad_items_are_given_up_at_a_configured_limit_wherever_they_are() {
     }
 }
 
+#[tokio::test]
+async fn random_failures_at_a_low_limit_give_up_few_items() {
+    let mut world = World::new().await;
+    world.policy = limited(RetryLimit::Retries(2));
+    world.options.batching.deadline = Duration::ZERO;
+    world.options.batching.max_items = 16;
+    world.options.retry.max_backoff = Duration::from_millis(2);
+    let store = Store::of(&mut world).await;
+    let mut random = Random::new(1);
+    store.fail(move |_| random.below(100) < 60);
+    let outbox = world.open().await;
+    let pieces = Vec::from_iter((0..100).map(|time| page(7, time, &["a"], 16)));
+    outbox.accept(&pieces).await.unwrap();
+    let sending = send(&outbox);
+    bounded(outbox.endpoint_log.delivered()).await;
+    sending.stop().await;
+    let lost = count(&outbox.figures().rejected_items);
+    assert!(lost <= 4, "{lost} of 1600");
+    assert_eq!(store.stored().len() as u64, 1600 - lost);
+}
+
 fn request(world: &World, request: SetAsideRequest) {
     let folder = SetAsideFolder::of_log(&world.options.directory);
     folder.request(request).unwrap();

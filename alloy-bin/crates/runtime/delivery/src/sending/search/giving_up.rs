@@ -9,6 +9,9 @@ use crate::sending::delivery::{Closing, Failure, Sent};
 
 /// The most unsettled items of a search that takes in later records. Each takes 48 bytes.
 const ITEMS_MAX: usize = 32_768;
+/// The failures in a row at which a half counts as refused. With one, halving would go on down to good items if more
+/// than half of all requests fail by chance.
+const FAILURES_OF_HALF: u8 = 3;
 
 impl Search<'_> {
     /// Returns true if the failure of the part counts as a refusal.
@@ -17,18 +20,25 @@ impl Search<'_> {
         let has_taken_since = |time| delivery.has_taken_since(failure, time);
         let is_forced = delivery.skip().is_some_and(|skip| skip.is_forced);
         let fails_alone = is_forced || self.tries.last_failure().is_some_and(has_taken_since);
-        part.is_refused && failure.may_be_content()
+        part.failures.is_some() && failure.may_be_content()
             || fails_alone && delivery.is_to_give_up(self.tries, failure)
     }
 
-    /// Halves the part, or gives up its only item. Its halves count as refused at their first failure.
-    pub(super) async fn refuse(&mut self, part: Part, failure: &Failure) {
+    /// Halves the part, or gives up its only item. A half is first repeated, without a back-off.
+    pub(super) async fn refuse(&mut self, mut part: Part, failure: &Failure) {
+        if let Some(failures) = &mut part.failures {
+            *failures += 1;
+            if *failures < FAILURES_OF_HALF && !self.has_failing_item {
+                return self.parts.push_front(part);
+            }
+        }
         if part.ids.len() == 1 {
+            self.has_failing_item = true;
             return self.give_up(&part.ids, &failure.to_refusal()).await;
         }
         self.split(&part, self.halves(&part.ids), Cause::Other);
         for half in self.parts.iter_mut().take(2) {
-            half.is_refused = true;
+            half.failures = Some(0);
         }
     }
 
