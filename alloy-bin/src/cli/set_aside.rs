@@ -15,8 +15,8 @@ use super::refused::{CHECK_INTERVAL, PATIENCE, find_wals};
 pub(super) enum Command {
     /// Gives up the waiting items that an endpoint keeps failing for, so that the data behind them is sent.
     ///
-    /// The items count as lost, and `alloy tools refused` shows them. While the endpoint takes nothing at all, only
-    /// the oldest item of each failing request is given up.
+    /// The items count as lost, and `alloy tools refused` shows them. While the endpoint takes nothing at all,
+    /// nothing is given up, unless only one item waits.
     Skip {
         #[command(flatten)]
         place: Place,
@@ -72,6 +72,9 @@ pub(super) fn run(command: &Command) -> anyhow::Result<ExitCode> {
             true => "when it runs with this endpoint",
         };
         writeln!(text, "{}: the agent {action} {time}", wal.display())?;
+    }
+    if request == SetAsideRequest::Skip {
+        text += "If the endpoint takes no other data, it counts as down, and the items stay. --force skips them anyway.\n";
     }
     super::print(text.as_bytes())
 }

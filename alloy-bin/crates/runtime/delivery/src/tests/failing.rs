@@ -144,15 +144,19 @@ async fn a_command_skips_a_bad_series_in_the_whole_backlog_and_not_in_later_data
 }
 
 #[tokio::test]
-async fn in_an_outage_a_command_skips_one_item_unless_it_is_forced() {
+async fn in_an_outage_a_command_skips_nothing_unless_it_is_forced() {
     let (world, store, outbox) = start(Policy::default()).await;
     store.refuse(|_| Some((503, "")));
     accept(&outbox, 0..25).await;
     let sending = send(&outbox);
     request(&world, SetAsideRequest::Skip);
-    wait_for_count(&outbox, |metrics| &metrics.rejected_items, 1).await;
+    let folder = SetAsideFolder::of_log(&world.options.directory);
+    eventually("the agent has the command", async || {
+        (!folder.has_request(SetAsideRequest::Skip)).then_some(())
+    })
+    .await;
     store.gets(store.requests() + 60).await;
-    assert_eq!(count(&outbox.figures().rejected_items), 1);
+    assert_eq!(count(&outbox.figures().rejected_items), 0);
     request(&world, SetAsideRequest::SkipByForce);
     wait_for_count(&outbox, |metrics| &metrics.rejected_items, 25).await;
     sending.stop().await;

@@ -9,6 +9,8 @@ use crate::sending::delivery::{Closing, Failure, Sent};
 
 /// The most unsettled items of a search that takes in later records. Each takes 48 bytes.
 const ITEMS_MAX: usize = 32_768;
+/// The most items that are tested at once after a command. Their distances double, so they span [`ITEMS_MAX`].
+const TESTS_MAX: usize = 17;
 /// The failures in a row at which a half counts as refused. With one, halving would go on down to good items if more
 /// than half of all requests fail by chance.
 const FAILURES_OF_HALF: u8 = 3;
@@ -42,22 +44,30 @@ impl Search<'_> {
         }
     }
 
-    /// Sends one item alone after a failure, because no other lane may have data. If the endpoint takes it, the request
-    /// that has failed is repeated without a back-off.
+    /// Sends single items after a failure, because no other lane may have data. If the endpoint takes one, the request
+    /// that has failed is repeated without a back-off. A new command does not wait for a back-off between the items.
     pub(super) async fn test_endpoint(&mut self) -> Result<(), Closing> {
         let skip = self.delivery.skip();
         let is_new_skip = skip.is_some_and(|skip| self.tries.is_new_skip(skip.time_ms));
         if is_new_skip {
             self.next_test = 0;
         }
-        let id = self.item_for_test();
-        match self.delivery.send(&self.items.request(&[id])).await? {
-            Sent::Taken => self.items.settle(&[id]).await,
-            // The oldest item may be the only one, so a command gives it up without further proof.
-            Sent::Failed(failure) if is_new_skip && failure.may_be_content() => {
-                self.give_up(&[id], &failure.to_refusal()).await;
+        let mut tested = HashSet::new();
+        loop {
+            let id = self.item_for_test();
+            if !tested.insert(id) {
+                return Ok(());
             }
-            _ => return Ok(()),
+            // No other data can show that the endpoint works, and the command can mean no other item.
+            let is_meant = is_new_skip && self.delivery.endpoint_log.account.unsettled() == 1;
+            match self.delivery.send(&self.items.request(&[id])).await? {
+                Sent::Taken => break self.items.settle(&[id]).await,
+                Sent::Failed(failure) if is_meant && failure.may_be_content() => {
+                    break self.give_up(&[id], &failure.to_refusal()).await;
+                }
+                _ if is_new_skip && tested.len() < TESTS_MAX => {}
+                _ => return Ok(()),
+            }
         }
         self.next_test = 0;
         self.tries.pause(std::time::Duration::ZERO);
