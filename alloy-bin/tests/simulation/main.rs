@@ -132,6 +132,20 @@ fn a_partial_outage_loses_no_more_than_a_total_one() {
 }
 
 #[test]
+fn data_that_always_fails_moves_no_work() {
+    learn_offsets();
+    let schedule = Schedule::parse(
+        "seed 1, 3 members
+         15000 to 60000 ms: FailingStream (0)",
+    )
+    .unwrap();
+    let mut world = World::new(&schedule);
+    world.run_until(55_000);
+    assert!(world.trace.contains("endpoint does not take data"));
+    assert!(!world.trace.contains("other members deliver on time"));
+}
+
+#[test]
 fn a_rollout_ends_with_one_version_and_doubles_nothing() {
     rollouts::Rollouts.check_seeds(1..4, rollouts::schedule);
 }

@@ -1,7 +1,8 @@
 //! [`Health`]: compares the age of this member's oldest undelivered record with that of the other members.
 //!
 //! The member is unable when that age is above 10 s, and has not fallen for as long, while others deliver on time. The limit is
-//! higher if they have been late, too, so a fault that all share moves nothing.
+//! higher if they have been late, too, so a fault that all share moves nothing. Neither does a fault of the data: if requests fail
+//! while empty ones are answered, the same records would stop the next member, too.
 
 use std::time::{Duration, Instant};
 
@@ -57,10 +58,11 @@ pub(super) struct Health {
     probe: Probe,
 }
 
-/// The empty requests of a member that has no record to send, and so no age to measure. They never make it unable.
+/// The empty requests of a member that has no record to send, or whose records fail. They never make it unable.
 #[derive(Default)]
 struct Probe {
     began: Option<Instant>,
+    answered: Option<Instant>,
     next: Option<Instant>,
     has_failed: bool,
     answers: u64,
@@ -114,7 +116,8 @@ impl Health {
     pub(super) fn handle_probed(&mut self, now: Instant, now_ms: u64, is_answered: bool) {
         let began = self.probe.began.take();
         let is_answered = is_answered && began.is_some_and(|began| now < began + ANSWER_TIMEOUT);
-        if is_answered && self.unable_since.is_none() {
+        self.probe.answered = is_answered.then_some(now);
+        if is_answered && self.unable_since.is_none() && self.overdue < ANSWER_TIMEOUT {
             self.probe.answers += 1;
             self.on_time_ms = now_ms;
         } else if is_answered && self.probe.has_failed {
@@ -177,6 +180,16 @@ impl Health {
             if has_jumped || overdue + HEALTH_INTERVAL < self.lowest {
                 self.lowest = overdue;
                 self.stuck_for = Duration::ZERO;
+            }
+            if self.progress.is_failing {
+                self.probe(context);
+                if self
+                    .probe
+                    .answered
+                    .is_some_and(|at| now < at + ANSWER_TIMEOUT)
+                {
+                    return;
+                }
             }
             if self.stuck_for.min(overdue) >= LAG_MAX + delay * DELAY_FACTOR {
                 self.unable_since = Some(now);
