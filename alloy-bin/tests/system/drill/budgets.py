@@ -118,9 +118,6 @@ def budgets(hit: Hit, timeline: Timeline) -> list[Budget]:
                 # A member without its volume knows no decision about the traces that were under way.
                 open_traces(hit),
             ]
-        case "endpoint away" | "answers lost":
-            # One line goes ahead, to show whether the content of a request is why it fails.
-            return [grant(hit.cause(table.LINE_AHEAD), Harm.LINE_DISORDERED, 1)]
         case "machine stalled":
             return [missed(hit.cause(table.PAUSE), hit, hit.end)]
     return []

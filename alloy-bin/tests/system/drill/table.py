@@ -21,7 +21,6 @@ SAMPLING = "A member fails while it samples traces"
 OVERLAP = "Faults overlap"
 NO_ANSWER = "Smaller cases: a request has no answer"
 NO_POSITION = "Lines of files: the position is out of reach"
-LINE_AHEAD = "Data that an endpoint refuses: one line is tried ahead"
 
 # The columns `data` and `harm` for each harm that can have a budget.
 WORDS = {
