@@ -105,7 +105,7 @@ impl Log {
     /// Syncs if more bytes are unsynced than the options allow.
     pub(crate) fn sync_if_due(&self) -> Result<Watermarks> {
         let state = self.lock();
-        let (unsynced, watermarks) = (state.unsynced_bytes(), state.watermarks);
+        let (unsynced, watermarks) = (state.recent.unsynced_bytes(), state.watermarks);
         drop(state);
         if unsynced as u64 > self.options.unsynced_bytes_max() {
             return self.sync_staged();
@@ -149,8 +149,8 @@ impl Log {
     fn gather(&self) {
         for _ in 0..GATHER_YIELDS {
             let state = self.lock();
-            let enough =
-                state.sync_callers >= state.last_group || state.unsynced_bytes() >= GATHER_BYTES;
+            let enough = state.sync_callers >= state.last_group
+                || state.recent.unsynced_bytes() >= GATHER_BYTES;
             drop(state);
             if enough {
                 break;
@@ -410,7 +410,7 @@ impl Log {
             return self.rewrite_if_due();
         }
         let durable = state.watermarks.durable.max(hint.durable);
-        state.watermarks.durable = durable;
+        state.set_durable(durable);
         if state.generation == generation {
             state.hint = hint;
             state.names_synced = names;

@@ -143,12 +143,10 @@ impl State {
         }
     }
 
-    /// Returns the number of bytes that are written but not durable.
-    pub(crate) fn unsynced_bytes(&self) -> usize {
-        self.recent
-            .unsynced(self.watermarks.durable)
-            .map(|part| part.bytes.len())
-            .sum()
+    /// Moves the durable watermark.
+    pub(crate) fn set_durable(&mut self, durable: Position) {
+        self.watermarks.durable = durable;
+        self.recent.handle_synced(durable);
     }
 
     /// Discards records that need not be in memory any more.

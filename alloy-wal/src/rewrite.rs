@@ -91,7 +91,7 @@ impl Log {
         state.rewrite_due = false;
         state.generation += 1;
         state.stats.storage_failures += 1;
-        state.watermarks.durable = written;
+        state.set_durable(written);
         state.close_old_files(&self.storage());
         state.shrink_recent(&self.options);
         let woken = state.wakers.take();

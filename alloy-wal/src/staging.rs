@@ -256,16 +256,28 @@ fn fits(chunk: &Chunk, batch_bytes: usize) -> bool {
 pub(crate) struct Recent {
     parts: VecDeque<Part>,
     memory: usize,
+    /// The bytes of the parts that are not durable. Each write asks for them, so they are not summed there.
+    unsynced_bytes: usize,
 }
 
 impl Recent {
     pub(crate) fn push(&mut self, part: Part) {
+        self.unsynced_bytes += part.bytes.len();
         self.memory += part.memory();
         self.parts.push_back(part);
     }
 
     pub(crate) fn memory(&self) -> usize {
         self.memory
+    }
+
+    pub(crate) fn unsynced_bytes(&self) -> usize {
+        self.unsynced_bytes
+    }
+
+    /// Notes that the records before `durable` are durable.
+    pub(crate) fn handle_synced(&mut self, durable: Position) {
+        self.unsynced_bytes = self.unsynced(durable).map(|part| part.bytes.len()).sum();
     }
 
     /// Discards the oldest durable parts that exceed the size of the cache, and those that every
@@ -298,8 +310,7 @@ impl Recent {
     /// Returns the parts that are not durable.
     pub(crate) fn unsynced(&self, durable: Position) -> impl Iterator<Item = &Part> {
         self.parts
-            .iter()
-            .skip(self.parts.partition_point(|part| part.end() <= durable))
+            .range(self.parts.partition_point(|part| part.end() <= durable)..)
     }
 
     /// Returns the stamp of a record, if it is in memory.
