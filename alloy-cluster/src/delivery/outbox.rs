@@ -156,14 +156,7 @@ impl Outbox {
         records: &[Bytes],
         progress: Option<Bytes>,
     ) -> alloy_wal::Result<()> {
-        let end = self.append_records(now, self.sources.header(key), records)?;
-        if let Some(progress) = self
-            .sources
-            .handle_appended(key, records.len(), end, progress)
-        {
-            self.progress.push(end, key, progress);
-        }
-        Ok(())
+        self.append_at(now, key, records, &[], progress)
     }
 
     /// Appends records for a key that only this member uses, such as a sender that pushes to it.
@@ -176,7 +169,7 @@ impl Outbox {
         key: Key,
         records: &[Bytes],
     ) -> alloy_wal::Result<()> {
-        self.append_records(now, Header::new(Kind::Unshared, key), records)
+        self.append_records(now, Header::new(Kind::Unshared, key), records, &[])
             .map(drop)
     }
 
@@ -339,6 +332,25 @@ impl Outbox {
         self.sources.header(key).epoch
     }
 
+    /// Appends records with their positions in the source. There are none, unless the key runs with [`Recovery::Positions`].
+    pub fn append_at(
+        &mut self,
+        now: Instant,
+        key: Key,
+        records: &[Bytes],
+        positions: &[u64],
+        progress: Option<Bytes>,
+    ) -> alloy_wal::Result<()> {
+        let end = self.append_records(now, self.sources.header(key), records, positions)?;
+        if let Some(progress) = self
+            .sources
+            .handle_appended(key, records.len(), end, progress)
+        {
+            self.progress.push(end, key, progress);
+        }
+        Ok(())
+    }
+
     /// Appends the one record of a slot. It is dropped if another member is known to have delivered that slot.
     pub fn append_slot(
         &mut self,
@@ -348,12 +360,11 @@ impl Outbox {
         record: Bytes,
     ) -> alloy_wal::Result<()> {
         let header = Header {
-            kind: Kind::Slot,
-            key,
             epoch: 1,
             sequence: slot,
+            ..Header::new(Kind::Slot, key)
         };
-        self.append_records(now, header, &[record]).map(drop)
+        self.append_records(now, header, &[record], &[]).map(drop)
     }
 
     /// Returns the next key that has to start again from its state.
@@ -380,8 +391,8 @@ impl Outbox {
         self.has_probes = false;
     }
 
-    /// Returns the sequences of the records that the next start of the key would read again.
-    pub(super) fn undelivered(&self, key: Key) -> std::ops::Range<u64> {
+    /// Returns the sequences of the records that the next start of the key would read again, while it runs.
+    pub(super) fn undelivered(&self, key: Key) -> Option<std::ops::Range<u64>> {
         self.sources.undelivered(key)
     }
 
@@ -409,8 +420,9 @@ impl Outbox {
     fn append_records(
         &mut self,
         now: Instant,
-        first: Header,
+        mut header: Header,
         records: &[Bytes],
+        positions: &[u64],
     ) -> alloy_wal::Result<Position> {
         let wal = &self.own.wal;
         if self.is_unwritable {
@@ -419,8 +431,10 @@ impl Outbox {
             return Err(alloy_wal::Error::Full { limit, bytes });
         }
         let mut encoded = Vec::with_capacity(records.len());
-        for (sequence, content) in (first.sequence..).zip(records) {
-            encoded.push(Header { sequence, ..first }.encode(content));
+        for (index, content) in records.iter().enumerate() {
+            header.position = positions.get(index).copied();
+            encoded.push(header.encode(content));
+            header.sequence += 1;
         }
         let batch: Vec<&[u8]> = encoded.iter().map(Vec::as_slice).collect();
         let appended = wal.append(&batch, self.dispatcher.stamp(now));

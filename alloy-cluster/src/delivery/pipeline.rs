@@ -107,7 +107,7 @@ struct Numbering {
 
 impl Numbering {
     fn replays(self) -> bool {
-        self.recovery == Recovery::Replay
+        self.recovery != Recovery::Copy
     }
 }
 
@@ -249,8 +249,16 @@ impl<F: LogFolder, T: Clone + Send + 'static> Pipeline<F, T> {
         let job = Arc::new(job);
         let job_commands = commands.clone();
         let undelivered_max = (sink_options.request_records.get() as u64).saturating_mul(2);
+        let has_positions =
+            numbering.is_some_and(|numbering| numbering.recovery == Recovery::Positions);
         let work = move |item, state, stop: StopSignal| {
-            let output = Output::new(state, stop.clone(), job_commands.clone(), undelivered_max);
+            let output = Output::new(
+                state,
+                stop.clone(),
+                job_commands.clone(),
+                undelivered_max,
+                has_positions,
+            );
             let job = job.clone();
             async move {
                 if output.start().await {

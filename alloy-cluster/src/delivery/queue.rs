@@ -12,7 +12,7 @@ use crate::Key;
 
 /// The most bytes of content in memory. Further records are read again for their request.
 const CACHE_BYTES_MAX: usize = 32 << 20;
-/// The most records in the queue, at 80 bytes each. The logs are not read past so many records of keys that fail.
+/// The most records in the queue, at 96 bytes each. The logs are not read past so many records of keys that fail.
 const RECORDS_MAX: usize = 262_144;
 
 /// The records of one key in one log, and their place in the line. Keys that have failed least come first.

@@ -3,8 +3,10 @@
 //! ```text
 //! | version (1) | kind | key (u64) | content ... |
 //! | version (2) | kind | key (u64) | epoch (u64) | sequence (u64) | content ... |
+//! | version (3) | kind | key (u64) | epoch (u64) | sequence (u64) | position (u64) | content ... |
 //! ```
-//! A record without an epoch has version 1. An empty record stands in a copy for one that needs no delivery.
+//! A record without an epoch has version 1. One of version 3 is never copied, so no older member reads it.
+//! An empty record stands in a copy for one that needs no delivery.
 
 use alloy_wal::Record;
 use bytes::{Buf, BufMut, Bytes};
@@ -21,9 +23,15 @@ pub struct Outgoing {
     pub key: Key,
     /// The content.
     pub bytes: Bytes,
+    /// The record's place in its source, if the job has used `Output::append_at`. A sink stores each record exactly once if
+    /// it keeps the highest position of each key, and skips the records up to it.
+    pub position: Option<u64>,
     /// The number of the key's records before this one, over all its owners. A record that is sent again has the same
-    /// number, and so has one that a job reads again from an earlier progress. If the source cannot be read again, a new
-    /// record can get that number, and only its epoch tells it apart.
+    /// number.
+    ///
+    /// The sequence goes back with the job's progress: after a crash to the last saved one, and to 0 if no member has one,
+    /// as after the loss of all folders or ten minutes without the key. Unless the source then gives the same records again,
+    /// new ones get old numbers, and only their epoch tells them apart. So use the position as a mark, not the sequence.
     ///
     /// The sequence and the epoch are 0 in a pipeline that does not come from `Pipeline::builder`.
     pub sequence: u64,
@@ -31,6 +39,13 @@ pub struct Outgoing {
     /// a second, but always above the epoch from which it continues. After a split, records of a lower epoch can follow
     /// those of a higher one.
     pub epoch: u64,
+}
+
+impl Outgoing {
+    /// Returns a record for the test of a sink. It has no position, and its sequence and epoch are 0 until you set them.
+    pub fn new(key: Key, bytes: impl Into<Bytes>) -> Self {
+        Header::new(Kind::Shared, key).outgoing(bytes.into())
+    }
 }
 
 /// The treatment of a record when its key moves.
@@ -53,6 +68,7 @@ pub(super) struct Header {
     pub(super) key: Key,
     pub(super) epoch: u64,
     pub(super) sequence: u64,
+    pub(super) position: Option<u64>,
 }
 
 impl Header {
@@ -62,17 +78,21 @@ impl Header {
             key,
             epoch: 0,
             sequence: 0,
+            position: None,
         }
     }
 
     pub(super) fn encode(self, content: &[u8]) -> Vec<u8> {
-        let mut record = Vec::with_capacity(26 + content.len());
-        record.put_u8(if self.epoch == 0 { 1 } else { 2 });
+        let mut record = Vec::with_capacity(34 + content.len());
+        record.put_u8(1 + u8::from(self.epoch != 0) + u8::from(self.position.is_some()));
         record.put_u8(self.kind as u8);
         record.put_u64_le(self.key);
         if self.epoch != 0 {
             record.put_u64_le(self.epoch);
             record.put_u64_le(self.sequence);
+        }
+        if let Some(position) = self.position {
+            record.put_u64_le(position);
         }
         record.put_slice(content);
         record
@@ -80,14 +100,17 @@ impl Header {
 
     /// Returns the header and the content of a record, or `None` if it has none.
     pub(super) fn decode(mut bytes: &[u8]) -> Option<(Header, &[u8])> {
-        let [version @ (1 | 2), kind] = bytes.try_get_u16().ok()?.to_be_bytes() else {
+        let [version @ 1..=3, kind] = bytes.try_get_u16().ok()?.to_be_bytes() else {
             return None;
         };
         let kinds = [Kind::Unshared, Kind::Shared, Kind::Replayed, Kind::Slot];
         let mut header = Header::new(*kinds.get(usize::from(kind))?, bytes.try_get_u64_le().ok()?);
-        if version == 2 {
+        if version >= 2 {
             header.epoch = bytes.try_get_u64_le().ok()?;
             header.sequence = bytes.try_get_u64_le().ok()?;
+        }
+        if version == 3 {
+            header.position = Some(bytes.try_get_u64_le().ok()?);
         }
         Some((header, bytes))
     }
@@ -116,6 +139,7 @@ impl Header {
         Outgoing {
             key: self.key,
             bytes,
+            position: self.position,
             sequence: self.sequence,
             epoch: self.epoch,
         }

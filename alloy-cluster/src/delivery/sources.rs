@@ -24,6 +24,8 @@ pub enum Recovery {
     Copy,
     /// The next owner reads them again.
     Replay,
+    /// The next owner reads them again, from a position that it gets from the sink or the source.
+    Positions,
 }
 
 #[derive(Default)]
@@ -61,6 +63,10 @@ impl Sources {
     ) {
         checkpoint.epoch = epoch.max(checkpoint.epoch + 1);
         checkpoint.delivered = checkpoint.delivered.max(checkpoint.sequence);
+        if recovery == Recovery::Positions {
+            // IMPORTANT: The job need not begin at the progress, so its first records must not be skipped as delivered.
+            checkpoint.sequence = checkpoint.delivered;
+        }
         self.events
             .push_back(KeyEvent::Progress(key, checkpoint.encode()));
         let source = Source {
@@ -79,27 +85,24 @@ impl Sources {
         };
         let kind = match source.recovery {
             Recovery::Copy => Kind::Shared,
-            Recovery::Replay => Kind::Replayed,
+            Recovery::Replay | Recovery::Positions => Kind::Replayed,
         };
         Header {
-            kind,
-            key,
             epoch: source.checkpoint.epoch,
             sequence: source.next_sequence,
+            ..Header::new(kind, key)
         }
     }
 
-    /// Returns the sequences of the records that the next start of the key would read again.
+    /// Returns the sequences of the records that the next start of the key would read again, while it runs.
     #[cfg(feature = "tokio")]
-    pub(super) fn undelivered(&self, key: Key) -> std::ops::Range<u64> {
-        let Some(source) = self.running.get(&key) else {
-            return 0..0;
-        };
+    pub(super) fn undelivered(&self, key: Key) -> Option<std::ops::Range<u64>> {
+        let source = self.running.get(&key)?;
         let end = source.next_sequence;
-        match source.recovery {
+        Some(match source.recovery {
             Recovery::Copy => end..end,
-            Recovery::Replay => source.checkpoint.delivered.min(end)..end,
-        }
+            _ => source.checkpoint.delivered.min(end)..end,
+        })
     }
 
     /// Notes appended records. Returns the key's state for the time when they are copied.

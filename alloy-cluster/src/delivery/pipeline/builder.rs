@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use super::driver::blocking;
 use super::{Numbering, Pipeline};
-use crate::delivery::{Directory, Recovery, SinkOptions};
+use crate::delivery::{DeliveryOptions, Directory, Recovery, SinkOptions};
 use crate::{Cluster, ClusterConfig, Error, Key, Node, NodeName, StateFolder, Worker};
 
 /// The size of a segment. Each copy of another member's backlog takes at least one.
@@ -74,11 +74,22 @@ impl PipelineBuilder {
         self
     }
 
+    /// Declares that each record has a position in its source, such as a row's id or a line's offset. The jobs ask the sink for
+    /// its last position when they start, and go on with [`append_at`](super::Output::append_at).
+    ///
+    /// This is the way to store each record exactly once. The source may delete the records that the sink has. The members
+    /// save no progress and copy no backlog, so a job starts without waiting for members that are out of reach.
+    pub fn with_positions(mut self) -> Self {
+        self.numbering.recovery = Recovery::Positions;
+        self
+    }
+
     /// Declares that a job which starts from an earlier progress appends the same records again, in the same order, as from
     /// a table or a file that only grows.
     ///
     /// Each start of a job then goes back to the last record that the sink has, so no loss of disks loses a record, and
-    /// none arrives before an earlier one of its key. The source has to keep its records until the sink has them.
+    /// none arrives before an earlier one of its key. The saved progress lags behind the sink, so the source has to keep
+    /// delivered records, too. For a source that deletes them, use [`with_positions`](PipelineBuilder::with_positions).
     pub fn with_replay(mut self) -> Self {
         self.numbering.recovery = Recovery::Replay;
         self
@@ -114,8 +125,9 @@ impl PipelineBuilder {
         }
         let name = self.name;
         let states = self.folder.join("states");
-        let store = blocking(move || StateFolder::open(states)).await;
-        let store = store.map_err(|source| Error::Store {
+        let saves = self.numbering.recovery != Recovery::Positions;
+        let store = blocking(move || saves.then(|| StateFolder::open(states))).await;
+        let store = store.transpose().map_err(|source| Error::Store {
             worker: name.clone(),
             source,
         })?;
@@ -129,7 +141,12 @@ impl PipelineBuilder {
                 (cluster, Some(Box::new(driver)))
             }
         };
-        let worker = Worker::with_items(cluster, &name, items).with_store(store);
+        let mut worker = Worker::with_items(cluster, &name, items);
+        let mut options = DeliveryOptions::default();
+        match store {
+            Some(store) => worker = worker.with_store(store),
+            None => options.copies = false,
+        }
         let log_options = alloy_wal::Options {
             window: WINDOW,
             ..self.log_options
@@ -139,6 +156,7 @@ impl PipelineBuilder {
             node: node.into(),
             numbering: Some(self.numbering),
             sink_options: SinkOptions::default(),
+            options,
             ..Pipeline::new(worker, logs)
         })
     }

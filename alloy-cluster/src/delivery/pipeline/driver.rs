@@ -30,6 +30,7 @@ pub(super) enum Command {
     Append {
         job: Arc<Job>,
         records: Vec<Bytes>,
+        positions: Vec<u64>,
         progress: Bytes,
         reply: oneshot::Sender<Result<(), AppendError>>,
     },
@@ -67,6 +68,8 @@ struct Turn {
 struct Running {
     job: Arc<Job>,
     saved: Option<Bytes>,
+    /// The position of the job's last record.
+    position: Option<u64>,
     stopping: Option<oneshot::Sender<()>>,
 }
 
@@ -170,9 +173,10 @@ impl Turn {
             Command::Append {
                 job,
                 records,
+                positions,
                 progress,
                 reply,
-            } => _ = reply.send(self.append(now, &job, &records, progress)),
+            } => _ = reply.send(self.append(now, &job, &records, &positions, progress)),
             Command::Stop(key, reply) => {
                 if let Some(running) = self.running.get_mut(&key) {
                     running.stopping = Some(reply);
@@ -197,6 +201,7 @@ impl Turn {
         let running = Running {
             job: job.clone(),
             saved: None,
+            position: None,
             stopping: None,
         };
         self.running.insert(key, running);
@@ -205,7 +210,7 @@ impl Turn {
             self.outbox.forget_key(key);
             return true;
         };
-        if job.state.bytes().is_none() && !numbering.starts_unknown_keys {
+        if job.state.bytes().is_none() && !numbering.starts_unknown_keys && !job.has_positions {
             let status = job.state.status();
             if !status.is_some_and(|status| self.outbox.is_key_new(now, &status)) {
                 return false;
@@ -213,7 +218,7 @@ impl Turn {
         }
         self.outbox
             .start_key(now, key, job.checkpoint.clone(), numbering.recovery);
-        job.undelivered.send_replace(self.outbox.undelivered(key));
+        job.follow(&self.outbox);
         true
     }
 
@@ -222,6 +227,7 @@ impl Turn {
         now: Instant,
         job: &Arc<Job>,
         records: &[Bytes],
+        positions: &[u64],
         progress: Bytes,
     ) -> Result<(), AppendError> {
         let state_bytes = progress.len() + self.numbering.map_or(0, |_| HEADER_BYTES);
@@ -230,15 +236,26 @@ impl Turn {
         }
         let key = job.state.key();
         // IMPORTANT: A clone of an output can outlive its job, and its records would take the numbers of the next one's.
-        let is_current = self
+        let running = self
             .running
-            .get(&key)
-            .is_some_and(|last| Arc::ptr_eq(&last.job, job) && last.stopping.is_none());
-        if !is_current || !job.state.may_act() {
-            return Err(AppendError::NotOwner);
+            .get_mut(&key)
+            .filter(|last| {
+                Arc::ptr_eq(&last.job, job) && last.stopping.is_none() && job.state.may_act()
+            })
+            .ok_or(AppendError::NotOwner)?;
+        let mut last = running.position;
+        for &position in positions {
+            if !job.has_positions {
+                return Err(AppendError::NoPositions);
+            }
+            if last.replace(position) >= Some(position) {
+                return Err(AppendError::OutOfOrder(position));
+            }
         }
-        self.outbox.append(now, key, records, Some(progress))?;
-        job.undelivered.send_replace(self.outbox.undelivered(key));
+        self.outbox
+            .append_at(now, key, records, positions, Some(progress))?;
+        running.position = last;
+        job.follow(&self.outbox);
         Ok(())
     }
 
@@ -246,7 +263,7 @@ impl Turn {
         let Some(Running { job, saved, .. }) = self.running.get_mut(&key) else {
             return;
         };
-        job.undelivered.send_replace(self.outbox.undelivered(key));
+        job.follow(&self.outbox);
         // A job that polls an idle source appends the same progress again and again.
         if saved.as_ref() != Some(&state) {
             *saved = Some(state.clone());

@@ -7,9 +7,13 @@ use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::driver::Command;
-use crate::delivery::Checkpoint;
-use crate::timeouts::HEALTH_INTERVAL;
+use crate::delivery::{Checkpoint, Outbox};
+use crate::timeouts::{FLUSH_TIMEOUT, HEALTH_INTERVAL};
 use crate::{Key, KeyState, STATE_BYTES_MAX, StopSignal};
+
+/// The size of the appends into which `append_at` splits its records, and the bytes that a record takes in the log besides its content.
+const PART_BYTES: usize = 64 << 10;
+const OVERHEAD_BYTES: usize = 56;
 
 /// The way from a job to the log. It is cheap to clone.
 #[derive(Debug, Clone)]
@@ -25,6 +29,7 @@ pub struct Output {
 #[derive(Debug)]
 pub(super) struct Job {
     pub(super) state: KeyState,
+    pub(super) has_positions: bool,
     /// The state with which the job has started.
     pub(super) checkpoint: Checkpoint,
     /// The sequences of the records that the next start would read again. The range ends at the next record.
@@ -41,9 +46,25 @@ pub enum AppendError {
     /// The progress is longer than [`STATE_BYTES_MAX`], with the 33 bytes in which a pipeline numbers its records.
     #[error("the progress has {0} bytes, and may have {STATE_BYTES_MAX}")]
     ProgressTooLong(usize),
+    /// A position is not above the one before it, so a sink's mark would drop its record. Read the source in the order of its
+    /// positions.
+    #[error("the position {0} is not above the one before it")]
+    OutOfOrder(u64),
+    /// The call needs [`with_positions`](super::PipelineBuilder::with_positions).
+    #[error("the pipeline has no positions: build it with with_positions")]
+    NoPositions,
     /// The log is full or cannot be written. Try again later: if this lasts, the key moves to another member.
     #[error(transparent)]
     Log(#[from] alloy_wal::Error),
+}
+
+impl Job {
+    /// Updates the undelivered records. Those of a key that has stopped stay as they are.
+    pub(super) fn follow(&self, outbox: &Outbox) {
+        if let Some(undelivered) = outbox.undelivered(self.state.key()) {
+            self.undelivered.send_replace(undelivered);
+        }
+    }
 }
 
 impl Output {
@@ -68,9 +89,56 @@ impl Output {
         &self.job.state
     }
 
+    /// Appends records with their [positions](crate::delivery::Outgoing::position) in the source, which have to rise. There
+    /// may be any number of records. The call waits as [`append`](Output::append) does.
+    ///
+    /// # Errors
+    /// See [`AppendError`]. The first records may be appended then. Return the error from the job, so that it
+    /// [starts again](super::Pipeline::try_run) at the position that the sink has.
+    pub async fn append_at(
+        &self,
+        records: Vec<(u64, impl Into<Bytes>)>,
+    ) -> Result<(), AppendError> {
+        let records: Vec<(u64, Bytes)> = records
+            .into_iter()
+            .map(|(at, record)| (at, record.into()))
+            .collect();
+        let largest = records
+            .iter()
+            .map(|(_, record)| record.len())
+            .max()
+            .unwrap_or(0);
+        for part in records.chunks(PART_BYTES.div_ceil(largest + OVERHEAD_BYTES)) {
+            let (positions, records) = part.iter().cloned().unzip();
+            self.append_part(records, positions, Bytes::new()).await?;
+        }
+        Ok(())
+    }
+
+    /// Waits until the sink has stored or [refused](crate::delivery::KeyResult::Refused) all records that this job has appended
+    /// so far. Then the source may delete them.
+    ///
+    /// # Errors
+    /// [`AppendError::NotOwner`] if they are undelivered 2 s after the job was told to stop, and [`AppendError::NoPositions`].
+    pub async fn delivered(&self) -> Result<(), AppendError> {
+        if !self.job.has_positions {
+            return Err(AppendError::NoPositions);
+        }
+        let end = self.next_sequence();
+        let mut undelivered = self.job.undelivered.subscribe();
+        let too_late = async {
+            self.stop.requested().await;
+            tokio::time::sleep(FLUSH_TIMEOUT).await;
+        };
+        tokio::select! {
+            Ok(_) = undelivered.wait_for(|range| range.start >= end) => Ok(()),
+            () = too_late => Err(AppendError::NotOwner),
+        }
+    }
+
     /// Appends records, all or none, together with the progress that follows them.
     ///
-    /// [With replay](super::PipelineBuilder::with_replay), the call waits while the key has undelivered records for two
+    /// With [replay](super::PipelineBuilder::with_replay) or positions, the call waits while the key has undelivered records for two
     /// requests, unless the job has to stop.
     ///
     /// # Errors
@@ -80,7 +148,15 @@ impl Output {
         records: Vec<Bytes>,
         progress: impl Into<Bytes>,
     ) -> Result<(), AppendError> {
-        let progress = progress.into();
+        self.append_part(records, Vec::new(), progress.into()).await
+    }
+
+    async fn append_part(
+        &self,
+        records: Vec<Bytes>,
+        positions: Vec<u64>,
+        progress: Bytes,
+    ) -> Result<(), AppendError> {
         let mut undelivered = self.job.undelivered.subscribe();
         tokio::select! {
             _ = undelivered.wait_for(|range| range.end - range.start < self.undelivered_max) => {}
@@ -89,6 +165,7 @@ impl Output {
         let append = |reply| Command::Append {
             job: self.job.clone(),
             records,
+            positions,
             progress,
             reply,
         };
@@ -100,8 +177,10 @@ impl Output {
         stop: StopSignal,
         commands: mpsc::Sender<Command>,
         undelivered_max: u64,
+        has_positions: bool,
     ) -> Self {
         let job = Job {
+            has_positions,
             checkpoint: state.bytes().map(Checkpoint::decode).unwrap_or_default(),
             state,
             undelivered: watch::Sender::new(0..0),
