@@ -237,6 +237,7 @@ impl Outbox {
             refused_records: counts.refused,
             late_records: counts.late,
             lost_records: counts.lost,
+            discarded_records: counts.discarded,
             missing_records: self.missing.records(),
             waiting_keys: self.unknown.len() as u64,
             failing_keys: failing_keys.into_iter().collect(),

@@ -128,7 +128,8 @@ pub struct Ending {
     pub departure: Departure,
     /// The number of records that neither the sink nor another member has taken. They are sent after the next start.
     pub records_left: u64,
-    /// The number of records that were found damaged in this run, that a limit of the log has dropped, or that are
+    /// The number of records that were found damaged in this run, that a limit of the log has dropped, that were
+    /// [undelivered at the removal of their key](DeliveryStatus::lost_records), or that are
     /// [gone with other members](DeliveryStatus::missing_records).
     pub records_lost: u64,
 }

@@ -30,6 +30,7 @@ pub(super) struct Counts {
     pub(super) stored: u64,
     pub(super) refused: u64,
     pub(super) lost: u64,
+    pub(super) discarded: u64,
     pub(super) late: u64,
 }
 

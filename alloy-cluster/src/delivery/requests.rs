@@ -326,6 +326,7 @@ impl Requests {
                 }
                 Ok(None) if count == 0 => {
                     self.queue.counts.lost += u64::from(may_send);
+                    self.queue.counts.discarded += u64::from(!may_send);
                     self.queue.finish(log, turn, 1);
                 }
                 // The key's next turn begins with this record.

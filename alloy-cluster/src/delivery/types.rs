@@ -351,8 +351,12 @@ pub struct DeliveryStatus {
     pub refused_records: u64,
     /// The number of records that were sent after newer ones of their key, as after a split.
     pub late_records: u64,
-    /// The number of records that were found damaged, or that a limit of the log has dropped.
+    /// The number of records that were found damaged, or that a limit of the log has dropped. With replay or positions,
+    /// those are read again, and this is the number of records that were undelivered when their key was removed.
     pub lost_records: u64,
+    /// With replay or positions, the number of records that have left the log unsent, because their job has ended or the sink
+    /// had them. The next start of a job reads its undelivered records again.
+    pub discarded_records: u64,
     /// The number of records that are gone with other members and their copies, as of their last reports. Each member that
     /// has had those reports counts them. The number falls if such a member returns with its disk.
     pub missing_records: u64,

@@ -62,6 +62,10 @@ struct Turn {
     numbering: Option<Numbering>,
     /// The last job of each key.
     running: BTreeMap<Key, Running>,
+    /// The jobs that have ended, until it is known whether their keys were removed.
+    ended: Vec<Arc<Job>>,
+    /// The number of undelivered records of removed keys.
+    removed_records: u64,
     leaving: Option<(Instant, oneshot::Sender<DeliveryStatus>)>,
 }
 
@@ -75,7 +79,7 @@ struct Running {
 
 impl Driver {
     /// Runs the outbox, and tells the worker once a second whether this member fails.
-    pub(super) async fn run<T>(self, outbox: Outbox, worker: WorkerHandle<T>) -> Infallible {
+    pub(super) async fn run<T: Clone>(self, outbox: Outbox, worker: WorkerHandle<T>) -> Infallible {
         let syncer = outbox.syncer();
         tokio::select! {
             never = self.take_turns(outbox, worker) => never,
@@ -83,13 +87,15 @@ impl Driver {
         }
     }
 
-    async fn take_turns<T>(mut self, outbox: Outbox, worker: WorkerHandle<T>) -> Infallible {
+    async fn take_turns<T: Clone>(mut self, outbox: Outbox, worker: WorkerHandle<T>) -> Infallible {
         let mut turn = Box::new(Turn {
             numbering: self.numbering,
             outbox,
             cluster: self.cluster,
             channel: self.channel,
             running: BTreeMap::new(),
+            ended: Vec::new(),
+            removed_records: 0,
             leaving: None,
         });
         let mut report_at = Instant::now();
@@ -99,6 +105,12 @@ impl Driver {
             (calls, turn) = blocking(move || (turn.take(commands), turn)).await;
             // The receiver lives as long as this loop.
             let _ = self.calls.send(calls);
+            for job in turn.ended.drain(..) {
+                if worker.item(job.state.key()).is_none() {
+                    let undelivered = job.undelivered.borrow();
+                    turn.removed_records += undelivered.end - undelivered.start;
+                }
+            }
             if Instant::now() >= report_at {
                 report_at = Instant::now() + HEALTH_INTERVAL;
                 match turn.outbox.is_failing() {
@@ -143,7 +155,9 @@ impl Turn {
         while let Some(event) = self.outbox.poll_event() {
             match event {
                 KeyEvent::Progress(key, state) => self.save(key, state),
-                KeyEvent::Stopped(key) => _ = self.running.remove(&key),
+                KeyEvent::Stopped(key) => self
+                    .ended
+                    .extend(self.running.remove(&key).map(|running| running.job)),
             }
         }
         while let Some(key) = self.outbox.poll_rewind() {
@@ -291,6 +305,7 @@ impl Turn {
             let is_over = running.job.state.is_over();
             if is_over {
                 self.outbox.forget_key(*key);
+                self.ended.push(running.job.clone());
             }
             !is_over
         });
@@ -299,8 +314,8 @@ impl Turn {
     fn status(&self) -> DeliveryStatus {
         let mut status = self.outbox.status();
         if self.numbering.is_some_and(Numbering::replays) {
-            // The jobs read these records again.
-            status.lost_records = 0;
+            // The jobs read all other records again.
+            status.lost_records = self.removed_records;
             status.missing_records = 0;
         }
         status
