@@ -29,6 +29,8 @@ use tokio::time::timeout;
 
 use self::handle::Items;
 pub use self::handle::{JobStats, WorkerHandle};
+#[cfg(feature = "wal")]
+pub(crate) use self::jobs::panic_message;
 use self::jobs::{Jobs, Work};
 pub use self::key_state::{KeyState, StopSignal};
 #[cfg(feature = "wal")]

@@ -192,7 +192,8 @@ impl<F: LogFolder, T: Clone + Send + 'static> Pipeline<F, T> {
     /// the keys and the records.
     ///
     /// `sink` gets the records of [several requests](SinkOptions) at the same time, but those of one key only after the
-    /// earlier ones. It returns a [`Reply`], a `Result` or a `bool`. It must not block its thread. A key that keeps failing is
+    /// earlier ones. It returns a [`Reply`], a `Result` or a `bool`, and a panic is a retry. It must not block its thread.
+    /// A key that keeps failing is
     /// retried apart from the others. Without replay, they go on until it has 262,144 records or the log is full.
     ///
     /// # Errors

@@ -6,6 +6,7 @@
 //!                      +------------------- the function returns ---------------------------->
 //! ```
 
+use std::any::Any;
 use std::collections::{BTreeSet, HashMap};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -147,9 +148,7 @@ impl Jobs {
             return;
         };
         if let Some(panic) = &panic {
-            let text = panic.downcast_ref::<&str>().copied();
-            let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-            self.note_panic(now, key, text.unwrap_or("no message"));
+            self.note_panic(now, key, panic_message(&**panic));
         }
         self.handle_returned(key);
         if panic.is_some() && self.jobs.get(&key).is_some_and(|job| !*job.stop.borrow()) {
@@ -274,4 +273,10 @@ impl Drop for Jobs {
         let mut stats = lock(&self.shared.stats);
         (stats.running, stats.finished) = (0, 0);
     }
+}
+
+pub(crate) fn panic_message(panic: &dyn Any) -> &str {
+    let text = panic.downcast_ref::<&str>().copied();
+    let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
+    text.unwrap_or("no message")
 }

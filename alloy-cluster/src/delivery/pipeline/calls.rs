@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::poll_fn;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use tokio::sync::mpsc;
 
 use super::driver::Command;
 use crate::delivery::{KeyResult, Outgoing, Reply, Request};
+use crate::worker::panic_message;
 
 /// The requests after one turn of the outbox.
 pub(super) struct Calls {
@@ -30,14 +32,19 @@ pub(super) async fn run<A: Future<Output: Into<Reply>>>(
         while let Poll::Ready(Some(calls)) = turns.poll_recv(context) {
             running.retain(|id, _| calls.wanted.contains(id));
             for Request { id, records } in calls.new {
-                running.insert(id, Box::pin(tokio::time::timeout(timeout, sink(records))));
+                match caught(|| sink(records)) {
+                    Ok(call) => {
+                        _ = running.insert(id, Box::pin(tokio::time::timeout(timeout, call)))
+                    }
+                    Err(reply) => _ = replies.send(Command::Reply(id, reply)),
+                }
             }
         }
         running.retain(|id, call| {
-            let reply = match call.as_mut().poll(context) {
-                Poll::Pending => return true,
-                Poll::Ready(Ok(reply)) => reply.into(),
-                Poll::Ready(Err(_)) => Reply::from(KeyResult::Retry)
+            let reply = match caught(|| call.as_mut().poll(context).map_ok(Into::into)) {
+                Ok(Poll::Pending) => return true,
+                Ok(Poll::Ready(Ok(reply))) | Err(reply) => reply,
+                Ok(Poll::Ready(Err(_))) => Reply::from(KeyResult::Retry)
                     .with_error(format!("the sink has not returned within {timeout:?}")),
             };
             // The receiver lives as long as this future.
@@ -47,4 +54,12 @@ pub(super) async fn run<A: Future<Output: Into<Reply>>>(
         Poll::Pending
     })
     .await
+}
+
+/// Runs code of the sink. A panic asks for a retry.
+fn caught<T>(call: impl FnOnce() -> T) -> Result<T, Reply> {
+    catch_unwind(AssertUnwindSafe(call)).map_err(|panic| {
+        Reply::from(KeyResult::Retry)
+            .with_error(format!("the sink has panicked: {}", panic_message(&*panic)))
+    })
 }
