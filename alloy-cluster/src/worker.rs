@@ -19,6 +19,7 @@ mod session;
 mod shared;
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::io;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
@@ -57,7 +58,7 @@ const LAST_SAVE_MAX: Duration = Duration::from_secs(10);
 /// state and returns; only then the next owner starts.
 ///
 /// - A job that returns by itself is done: it starts again only on another member.
-/// - A job that panics is started again after a second, with its last state.
+/// - A job that panics or [returns an error](Worker::try_run) is started again after a second, with its last state.
 /// - A job that does not stop [in time](Worker::with_stop_patience) is aborted. The next owner gets its last state.
 /// - If jobs report their [costs](KeyState::set_cost), a few keys move so that all members have about the same load.
 ///
@@ -250,7 +251,32 @@ impl<T: Clone + Send + 'static> Worker<T> {
         F: Fn(T, KeyState, StopSignal) -> W + Send + Sync + 'static,
         W: Future<Output = ()> + Send + 'static,
     {
-        self.run_then(work, until, async {}).await
+        self.try_run(
+            move |item, state, stop| without_error(work(item, state, stop)),
+            until,
+        )
+        .await
+    }
+
+    /// Runs jobs that return a `Result`, as [`run`](Worker::run) does. An error is [reported](crate::WorkerReportKind::JobFailed),
+    /// and the job starts again after a second, with its last state.
+    ///
+    /// # Errors
+    /// Those of [`run`](Worker::run).
+    pub async fn try_run<W, E: Display + 'static>(
+        self,
+        work: impl Fn(T, KeyState, StopSignal) -> W + Send + Sync + 'static,
+        until: impl Future,
+    ) -> Result<Departure, Error>
+    where
+        W: Future<Output = Result<(), E>> + Send + 'static,
+    {
+        self.run_then(
+            move |item, state, stop| with_text(work(item, state, stop)),
+            until,
+            async {},
+        )
+        .await
     }
 
     /// Returns the worker's member and its name.
@@ -275,18 +301,29 @@ impl<T: Clone + Send + 'static> Worker<T> {
     ) -> Result<Departure, Error>
     where
         F: Fn(T, KeyState, StopSignal) -> W + Send + Sync + 'static,
-        W: Future<Output = ()> + Send + 'static,
+        W: Future<Output = Result<(), String>> + Send + 'static,
     {
         let Worker { handle, settings } = self;
         let shared = handle.shared.clone();
         let work: Arc<Work> = Arc::new(move |state, stop| match handle.item(state.key()) {
             Some(item) => Box::pin(work(item, state, stop)),
             // The item has just been removed, so the handover stops its key.
-            None => Box::pin(async {}),
+            None => Box::pin(async { Ok(()) }),
         });
         // The future is boxed, so that it does not enlarge those of the caller.
         Box::pin(run(shared, settings, work, until, last_work)).await
     }
+}
+
+pub(crate) async fn without_error(job: impl Future<Output = ()>) -> Result<(), String> {
+    job.await;
+    Ok(())
+}
+
+pub(crate) async fn with_text(
+    job: impl Future<Output = Result<(), impl Display>>,
+) -> Result<(), String> {
+    job.await.map_err(|error| error.to_string())
 }
 
 fn default_handover(cluster: &Cluster) -> Handover {

@@ -73,6 +73,14 @@ pub enum WorkerReportKind {
         /// The damage, as the store describes it.
         reason: String,
     },
+    /// A job has returned an error, and starts again after a second. Reported at most once a minute for each key.
+    #[non_exhaustive]
+    JobFailed {
+        /// The job's key.
+        key: Key,
+        /// The text of the error.
+        message: String,
+    },
 }
 
 impl fmt::Display for WorkerReport {
@@ -89,6 +97,9 @@ impl fmt::Display for WorkerReport {
             ),
             WorkerReportKind::JobPanicked { key, message } => {
                 write!(formatter, "the job of key {key} has panicked: {message}")
+            }
+            WorkerReportKind::JobFailed { key, message } => {
+                write!(formatter, "the job of key {key} has failed: {message}")
             }
             WorkerReportKind::Keys {
                 kind: KeyProblemKind::NoOwner,

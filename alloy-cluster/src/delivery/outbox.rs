@@ -397,6 +397,10 @@ impl Outbox {
         self.sources.undelivered(key)
     }
 
+    pub(super) fn set_error(&mut self, error: String) {
+        self.requests.last_error = Some(error);
+    }
+
     /// Returns the failing keys if the own log is full, and most of its records are delivered but cannot be freed.
     pub(super) fn keys_that_pin_the_log(&self) -> Vec<Key> {
         let cursor = self.own.cursor();
@@ -438,7 +442,15 @@ impl Outbox {
             header.sequence += 1;
         }
         let batch: Vec<&[u8]> = encoded.iter().map(Vec::as_slice).collect();
-        let appended = wal.append(&batch, self.dispatcher.stamp(now));
+        let append = || wal.append(&batch, self.dispatcher.stamp(now));
+        let appended = match append() {
+            // The jobs of one turn can have more records than the log keeps unwritten.
+            Err(alloy_wal::Error::Full {
+                limit: Limit::Staging,
+                ..
+            }) if wal.write().is_ok() => append(),
+            appended => appended,
+        };
         if appended.as_ref().is_err_and(alloy_wal::Error::is_full) {
             self.refusal = Some((now, wal.watermarks().released));
         }

@@ -12,6 +12,7 @@ mod calls;
 mod driver;
 mod output;
 
+use std::fmt::Display;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -32,7 +33,7 @@ use super::requests::SinkOptions;
 use super::sources::Recovery;
 use super::types::{DeliveryOptions, DeliveryStatus};
 use crate::timeouts::{MEMBER_TIMEOUT, TICK};
-use crate::worker::BACKLOGS;
+use crate::worker::{BACKLOGS, with_text, without_error};
 use crate::{Cluster, Departure, Error, Key, Membership, StopSignal, Worker, WorkerHandle};
 
 /// The most messages, and the most commands, that wait for the outbox.
@@ -193,8 +194,8 @@ impl<F: LogFolder, T: Clone + Send + 'static> Pipeline<F, T> {
     ///
     /// `sink` gets the records of [several requests](SinkOptions) at the same time, but those of one key only after the
     /// earlier ones. It returns a [`Reply`], a `Result` or a `bool`, and a panic is a retry. It must not block its thread.
-    /// A key that keeps failing is
-    /// retried apart from the others. Without replay, they go on until it has 262,144 records or the log is full.
+    /// A key that keeps failing is retried apart from the others. Without replay or positions, they go on until it has
+    /// 262,144 records or the log is full.
     ///
     /// # Errors
     /// Those of [`Worker::run`], and [`Error::Logs`] if the folder cannot be opened.
@@ -204,6 +205,29 @@ impl<F: LogFolder, T: Clone + Send + 'static> Pipeline<F, T> {
         W: Future<Output = ()> + Send + 'static,
         S: Fn(Vec<Outgoing>) -> A,
         A: Future<Output: Into<Reply>>,
+    {
+        self.try_run(
+            move |item, output, stop| without_error(job(item, output, stop)),
+            sink,
+            until,
+        )
+        .await
+    }
+
+    /// Runs jobs that return a `Result`, as [`run`](Pipeline::run) does. After an error, a job starts again a second after its
+    /// records are delivered or given up. The error shows in [`DeliveryStatus::last_error`] and in the node's events, unless
+    /// the job was told to stop.
+    ///
+    /// # Errors
+    /// Those of [`run`](Pipeline::run).
+    pub async fn try_run<W, E: Display + 'static, A: Future<Output: Into<Reply>>>(
+        self,
+        job: impl Fn(T, Output, StopSignal) -> W + Send + Sync + 'static,
+        sink: impl Fn(Vec<Outgoing>) -> A,
+        until: impl Future,
+    ) -> Result<Ending, Error>
+    where
+        W: Future<Output = Result<(), E>> + Send + 'static,
     {
         let Pipeline {
             node,
@@ -263,14 +287,19 @@ impl<F: LogFolder, T: Clone + Send + 'static> Pipeline<F, T> {
             );
             let job = job.clone();
             async move {
+                let mut error = None;
                 if output.start().await {
-                    job(item, output.clone(), stop.clone()).await;
-                    if numbering.is_some_and(Numbering::replays) {
+                    error = with_text(job(item, output.clone(), stop.clone()))
+                        .await
+                        .err();
+                    error.take_if(|_| stop.is_requested());
+                    if error.is_none() && numbering.is_some_and(Numbering::replays) {
                         // The records of a job that has returned are sent only as long as its key is here.
                         stop.requested().await;
                     }
                 }
-                output.finish().await;
+                output.finish(error.clone()).await;
+                error.map_or(Ok(()), Err)
             }
         };
         let mut last = DeliveryStatus::default();

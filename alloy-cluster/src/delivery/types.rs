@@ -366,7 +366,9 @@ pub struct DeliveryStatus {
     pub waiting_keys: u64,
     /// The keys whose last request has failed.
     pub failing_keys: Vec<Key>,
-    /// The last error of the sink. It stays after the sink has recovered.
+    /// The number of appends that have failed, except those of jobs whose keys have moved.
+    pub failed_appends: u64,
+    /// The last error of the sink, of an append or of a job. It stays after they have recovered.
     pub last_error: Option<String>,
 }
 

@@ -36,7 +36,7 @@ pub(super) enum Items<T> {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct JobStats {
-    /// Jobs that run, or wait to start again after a panic.
+    /// Jobs that run, or wait to start again after a panic or an error.
     pub running: usize,
     /// Jobs that have returned while their keys stay here.
     pub finished: usize,
@@ -44,6 +44,8 @@ pub struct JobStats {
     pub keys_without_owner: usize,
     /// Panics of jobs.
     pub panicked: u64,
+    /// Errors that jobs have returned.
+    pub failed: u64,
     /// Jobs that were aborted because they did not stop in time.
     pub aborted: u64,
     /// Calls of the store that have failed.

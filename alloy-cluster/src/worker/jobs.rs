@@ -1,4 +1,4 @@
-//! The jobs of a [`Worker`](super::Worker), by key: their tasks, their deadlines, and their restarts after a panic.
+//! The jobs of a [`Worker`](super::Worker), by key: their tasks, their deadlines, and their restarts after a panic or an error.
 //!
 //! ```text
 //!            stop              the deadline           the task ends, or a second has passed
@@ -20,16 +20,20 @@ use super::key_state::{KeyState, StopSignal};
 use super::shared::{Shared, lock};
 use crate::{Group, Key, Origin, WorkerReportKind};
 
-/// Time before a job that panicked is started again.
+/// Time before a job that panicked or failed is started again.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
-/// The shortest time between two reports of panics of one key.
-const PANIC_REPORT_INTERVAL: Duration = Duration::from_secs(60);
+/// The shortest time between two reports of panics or errors of one key.
+const FAULT_REPORT_INTERVAL: Duration = Duration::from_secs(60);
 /// Time that the task of an aborted job gets to end. It ends at its next `await`, unless it blocks its thread.
 const ABORT_PATIENCE: Duration = Duration::from_secs(1);
 
 /// Makes the future of a job: it looks up the item of the key, and calls the caller's function.
-pub(super) type Work =
-    dyn Fn(KeyState, StopSignal) -> Pin<Box<dyn Future<Output = ()> + Send>> + Send + Sync;
+pub(super) type Work = dyn Fn(KeyState, StopSignal) -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>>
+    + Send
+    + Sync;
+
+/// The end of a job's task.
+type Ended = Result<(Id, Result<(), String>), JoinError>;
 
 /// The job of one key.
 struct Job {
@@ -40,7 +44,7 @@ struct Job {
     is_awaited: bool,
     is_aborted: bool,
     deadline: Option<Instant>,
-    panic_reported_at: Option<Instant>,
+    fault_reported_at: Option<Instant>,
 }
 
 /// The jobs of all keys of this node.
@@ -50,7 +54,7 @@ pub(super) struct Jobs {
     /// The time that a job gets to return after the handover has stopped its key.
     patience: Duration,
     jobs: HashMap<Key, Job>,
-    tasks: JoinSet<()>,
+    tasks: JoinSet<Result<(), String>>,
     /// The keys of the running tasks.
     keys: HashMap<Id, Key>,
     deadlines: BTreeSet<(Instant, Key)>,
@@ -135,23 +139,32 @@ impl Jobs {
     }
 
     /// Waits for a task that ends. Returns `None` at once if there is none.
-    pub(super) async fn next_ended(&mut self) -> Option<Result<(Id, ()), JoinError>> {
+    pub(super) async fn next_ended(&mut self) -> Option<Ended> {
         self.tasks.join_next_with_id().await
     }
 
-    pub(super) fn handle_ended(&mut self, now: Instant, ended: Result<(Id, ()), JoinError>) {
-        let (id, panic) = match ended {
-            Ok((id, ())) => (id, None),
-            Err(error) => (error.id(), error.try_into_panic().ok()),
-        };
+    pub(super) fn handle_ended(&mut self, now: Instant, ended: Ended) {
+        let id = ended.as_ref().map_or_else(JoinError::id, |(id, _)| *id);
         let Some(&key) = self.keys.get(&id) else {
             return;
         };
-        if let Some(panic) = &panic {
-            self.note_panic(now, key, panic_message(&**panic));
+        let fault = match ended {
+            Ok((_, result)) => result.err().map(|message| {
+                lock(&self.shared.stats).failed += 1;
+                WorkerReportKind::JobFailed { key, message }
+            }),
+            Err(error) => error.try_into_panic().ok().map(|panic| {
+                lock(&self.shared.stats).panicked += 1;
+                let message = panic_message(&*panic).to_owned();
+                WorkerReportKind::JobPanicked { key, message }
+            }),
+        };
+        let has_failed = fault.is_some();
+        if let Some(fault) = fault {
+            self.report(now, key, fault);
         }
         self.handle_returned(key);
-        if panic.is_some() && self.jobs.get(&key).is_some_and(|job| !*job.stop.borrow()) {
+        if has_failed && self.jobs.get(&key).is_some_and(|job| !*job.stop.borrow()) {
             let state = self
                 .shared
                 .with_handover(|handover| handover.state(key))
@@ -161,9 +174,9 @@ impl Jobs {
             } else {
                 Origin::Fresh
             };
-            let panic_reported_at = self.jobs[&key].panic_reported_at;
+            let fault_reported_at = self.jobs[&key].fault_reported_at;
             let job = Job {
-                panic_reported_at,
+                fault_reported_at,
                 ..self.spawn(RESTART_PAUSE, key, state, origin)
             };
             self.jobs.insert(key, job);
@@ -189,8 +202,9 @@ impl Jobs {
         let work = self.work.clone();
         let task = self.tasks.spawn(async move {
             if pause.is_zero() || !signal.is_requested_within(pause).await {
-                work(state, signal).await;
+                work(state, signal).await?;
             }
+            Ok(())
         });
         self.keys.insert(task.id(), key);
         let task = Some(task);
@@ -200,7 +214,7 @@ impl Jobs {
             is_awaited: false,
             is_aborted: false,
             deadline: None,
-            panic_reported_at: None,
+            fault_reported_at: None,
         }
     }
 
@@ -215,20 +229,16 @@ impl Jobs {
         self.shared.report(WorkerReportKind::JobAborted { key });
     }
 
-    fn note_panic(&mut self, now: Instant, key: Key, message: &str) {
-        lock(&self.shared.stats).panicked += 1;
+    fn report(&mut self, now: Instant, key: Key, fault: WorkerReportKind) {
         let Some(job) = self.jobs.get_mut(&key) else {
             return;
         };
         if job
-            .panic_reported_at
-            .is_none_or(|at| now >= at + PANIC_REPORT_INTERVAL)
+            .fault_reported_at
+            .is_none_or(|at| now >= at + FAULT_REPORT_INTERVAL)
         {
-            job.panic_reported_at = Some(now);
-            self.shared.report(WorkerReportKind::JobPanicked {
-                key,
-                message: message.to_owned(),
-            });
+            job.fault_reported_at = Some(now);
+            self.shared.report(fault);
         }
     }
 

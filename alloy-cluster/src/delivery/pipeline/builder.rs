@@ -58,7 +58,8 @@ impl PipelineBuilder {
     /// Sets the addresses or DNS names of the members, as in [`ClusterConfig::join`]. Give each member those of all.
     ///
     /// A member that has reached none of them starts no key whose progress it does not know, because they may have
-    /// delivered it for years. A member without other addresses is meant to be alone, and starts all keys.
+    /// delivered it for years. A member without other addresses is meant to be alone, and starts all keys. So does a member
+    /// [with positions](PipelineBuilder::with_positions).
     pub fn with_join(mut self, addresses: impl IntoIterator<Item = impl ToString>) -> Self {
         self.join = addresses
             .into_iter()

@@ -34,8 +34,8 @@ pub(super) enum Command {
         progress: Bytes,
         reply: oneshot::Sender<Result<(), AppendError>>,
     },
-    /// The sender is dropped when the next owner may start.
-    Stop(Key, oneshot::Sender<()>),
+    /// The job has ended, with this error. The sender is dropped when the next owner may start.
+    Stop(Key, Option<String>, oneshot::Sender<()>),
     Message(Incoming),
     Reply(u64, Reply),
     /// The reply is the last status.
@@ -66,6 +66,7 @@ struct Turn {
     ended: Vec<Arc<Job>>,
     /// The number of undelivered records of removed keys.
     removed_records: u64,
+    failed_appends: u64,
     leaving: Option<(Instant, oneshot::Sender<DeliveryStatus>)>,
 }
 
@@ -96,6 +97,7 @@ impl Driver {
             running: BTreeMap::new(),
             ended: Vec::new(),
             removed_records: 0,
+            failed_appends: 0,
             leaving: None,
         });
         let mut report_at = Instant::now();
@@ -190,8 +192,22 @@ impl Turn {
                 positions,
                 progress,
                 reply,
-            } => _ = reply.send(self.append(now, &job, &records, &positions, progress)),
-            Command::Stop(key, reply) => {
+            } => {
+                let appended = self.append(now, &job, &records, &positions, progress);
+                if let Err(error) = &appended
+                    && !matches!(error, AppendError::NotOwner)
+                {
+                    self.failed_appends += 1;
+                    self.outbox
+                        .set_error(format!("key {} cannot append: {error}", job.state.key()));
+                }
+                let _ = reply.send(appended);
+            }
+            Command::Stop(key, error, reply) => {
+                if let Some(error) = error {
+                    self.outbox
+                        .set_error(format!("the job of key {key} has failed: {error}"));
+                }
                 if let Some(running) = self.running.get_mut(&key) {
                     running.stopping = Some(reply);
                     self.outbox.stop_key(now, key);
@@ -313,6 +329,7 @@ impl Turn {
 
     fn status(&self) -> DeliveryStatus {
         let mut status = self.outbox.status();
+        status.failed_appends = self.failed_appends;
         if self.numbering.is_some_and(Numbering::replays) {
             // The jobs read all other records again.
             status.lost_records = self.removed_records;

@@ -53,9 +53,22 @@ pub enum AppendError {
     /// The call needs [`with_positions`](super::PipelineBuilder::with_positions).
     #[error("the pipeline has no positions: build it with with_positions")]
     NoPositions,
-    /// The log is full or cannot be written. Try again later: if this lasts, the key moves to another member.
+    /// The records are [too large](AppendError::is_too_large). Or the log is full or cannot be written: then try again later,
+    /// and if this lasts, the key moves to another member.
     #[error(transparent)]
     Log(#[from] alloy_wal::Error),
+}
+
+impl AppendError {
+    /// Returns true if the same call can never succeed, because the records or the progress are too large. One
+    /// [`append`](Output::append), or one record of [`append_at`](Output::append_at), has to fit into a
+    /// [segment](super::PipelineBuilder::with_log_options) of the log.
+    pub fn is_too_large(&self) -> bool {
+        matches!(
+            self,
+            AppendError::ProgressTooLong(_) | AppendError::Log(alloy_wal::Error::TooLarge { .. })
+        )
+    }
 }
 
 impl Job {
@@ -73,7 +86,8 @@ impl Output {
         self.job.state.key()
     }
 
-    /// Returns the progress with which the job has started, or `None` if the key is new.
+    /// Returns the progress with which the job has started, or `None` if the key is new. A job with positions has no use
+    /// for it.
     pub fn progress(&self) -> Option<&Bytes> {
         self.job.checkpoint.progress.as_ref()
     }
@@ -205,8 +219,9 @@ impl Output {
     }
 
     /// Waits until the next owner may start.
-    pub(super) async fn finish(self) {
-        self.ask(|reply| Command::Stop(self.key(), reply)).await;
+    pub(super) async fn finish(self, error: Option<String>) {
+        self.ask(|reply| Command::Stop(self.key(), error, reply))
+            .await;
     }
 
     /// Returns the reply to a command, or `None` if the pipeline has ended.
