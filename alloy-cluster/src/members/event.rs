@@ -82,3 +82,21 @@ pub enum ClusterEvent {
     /// A worker of this node has a fault with its jobs, its keys or its store.
     Worker(WorkerReport),
 }
+
+#[cfg(feature = "tracing")]
+impl ClusterEvent {
+    /// Logs the event: an ordinary change as information, and all others as warnings.
+    pub(crate) fn trace(&self) {
+        match self {
+            Self::MemberUp(_)
+            | Self::MemberReplaced(_)
+            | Self::MemberPhase { .. }
+            | Self::MemberLeft(_)
+            | Self::Solved(_)
+            | Self::Reconnected => {
+                tracing::info!(event = ?self, "the cluster has changed");
+            }
+            _ => tracing::warn!(event = ?self, "the cluster needs attention"),
+        }
+    }
+}

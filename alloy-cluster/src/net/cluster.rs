@@ -491,6 +491,8 @@ impl Cluster {
 
     /// Adds an event to the queue, unless that is full or the driver has ended.
     pub(crate) fn tell(&self, event: ClusterEvent) {
+        #[cfg(feature = "tracing")]
+        event.trace();
         if let Some(events) = self.event_sender.upgrade() {
             let _full_or_closed = events.try_send(event);
         }

@@ -454,6 +454,8 @@ impl Driver {
     }
 
     fn tell(&self, event: ClusterEvent) {
+        #[cfg(feature = "tracing")]
+        event.trace();
         // Events are for human readers. If nobody reads them, the driver does not wait.
         let _full_or_closed = self.events.try_send(event);
     }

@@ -121,10 +121,13 @@ impl Driver {
                 }
                 turn.forget_aborted_jobs();
                 turn.free_full_log();
-                self.status.send_replace(DeliveryStatus {
-                    owned_keys: worker.stats().acting as u64,
-                    ..turn.status()
-                });
+                let mut status = turn.status();
+                status.owned_keys = worker.stats().acting as u64;
+                #[cfg(feature = "tracing")]
+                if status.last_error != self.status.borrow().last_error {
+                    tracing::warn!(error = status.last_error, "the pipeline has an error");
+                }
+                self.status.send_replace(status);
             }
             commands = Vec::new();
             let next = async {
