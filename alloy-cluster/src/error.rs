@@ -90,4 +90,7 @@ pub enum Error {
         /// The error of the folder.
         source: std::io::Error,
     },
+    /// A pipeline was given both keys for encryption and an existing node, which has its own settings.
+    #[error("with_encryption cannot change the node of with_cluster: give the keys to that node")]
+    EncryptionOfSharedNode,
 }

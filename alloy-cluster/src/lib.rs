@@ -2,8 +2,8 @@
 //!
 #![doc = include_str!("../README.md")]
 //!
-//! [`Pipeline::builder`] is the place to begin. The items of all modules but `delivery` and `testing` can also be imported
-//! from the root.
+//! This page lists the items of these three programs, and the modules have the lower layers. The items of all modules but
+//! `delivery` and `testing` can also be imported from the root.
 #![warn(missing_debug_implementations)]
 #![forbid(unsafe_code)]
 
@@ -31,9 +31,17 @@ pub mod testing;
 #[doc(hidden)]
 pub mod timeouts;
 
+// The first page of the reference has the items of the README's three programs.
+#[doc(no_inline)]
+pub use bytes::Bytes;
 pub use error::Error;
 #[cfg(feature = "tokio")]
 pub use worker::StopSignal;
+#[cfg(feature = "tokio")]
+#[doc(inline)]
+pub use {jobs::KeyState, jobs::Worker, network::Cluster, network::ClusterConfig};
+#[doc(inline)]
+pub use {membership::Node, ownership::Key, ownership::StableKey};
 
 #[cfg(all(feature = "tokio", feature = "wal"))]
 #[doc(inline)]

@@ -168,7 +168,10 @@ impl<T: Clone + Send + 'static> Worker<T> {
     ) -> Worker<T> {
         let items: BTreeMap<Key, T> = items.into_iter().collect();
         handover.set_keys(Instant::now(), items.keys().copied());
-        Worker::assemble(Shared::new(name, cluster, handover), Items::Table(items))
+        Worker::assemble(
+            Shared::new(name, cluster, handover),
+            Items::Table(items, BTreeMap::new()),
+        )
     }
 
     fn assemble(shared: Shared, items: Items<T>) -> Worker<T> {

@@ -20,8 +20,8 @@ use crate::net::udp::Udp;
 use crate::swim::check_metadata;
 use crate::worker::Workers;
 use crate::{
-    Error, Hint, KeyRing, Lease, Member, Membership, Node, NodeName, PeerProblem, Phase, Refused,
-    Swim, SwimConfig, Timing, Transport, View,
+    Error, Hint, Key, KeyRing, Lease, Member, Membership, Node, NodeName, PeerProblem, Phase,
+    Refused, Rendezvous, Sharder, Swim, SwimConfig, Timing, Transport, View,
 };
 
 /// Largest number of calls that wait for the driver. Messages beyond this limit are dropped and
@@ -421,6 +421,25 @@ impl Cluster {
             wanted,
         });
         Err(view)
+    }
+
+    /// Returns true if the key belongs to this member in its current view. The first call makes the member active, and waits
+    /// for the others as long as [`ClusterConfig::join_timeout`]. The [`Driver`] has to run meanwhile.
+    ///
+    /// While the views differ, two members or none can own a key. A [`Worker`](crate::Worker) starts a key only when its last
+    /// owner has stopped.
+    pub async fn owns(&self, key: Key) -> bool {
+        if self
+            .view()
+            .member(self.me())
+            .is_some_and(|me| me.phase == Phase::Joining)
+        {
+            self.set_phase(Phase::Active).await;
+        }
+        let view = self.view();
+        Rendezvous
+            .owner(key, &view)
+            .is_some_and(|owner| view.index_of(self.me()) == Some(owner))
     }
 
     /// Returns the node's current lease, for [`Handover::may_act`](crate::Handover::may_act).

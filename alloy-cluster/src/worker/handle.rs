@@ -29,7 +29,8 @@ impl<T> std::fmt::Debug for WorkerHandle<T> {
 pub(super) enum Items<T> {
     /// Each key is its own item.
     Keys(fn(Key) -> T),
-    Table(BTreeMap<Key, T>),
+    /// The current items, and the removed ones whose keys the handover still knows.
+    Table(BTreeMap<Key, T>, BTreeMap<Key, T>),
 }
 
 /// The current numbers of a worker's jobs on this node, and its faults since its start.
@@ -88,20 +89,26 @@ impl<T> WorkerHandle<T> {
         let mut items = lock(&self.items);
         let has_changed = |(key, item): &(&Key, &T)| match &*items {
             Items::Keys(item_of) => item_of(**key) != **item,
-            Items::Table(old) => old.get(key).is_some_and(|old| old != *item),
+            Items::Table(old, _) => old.get(key).is_some_and(|old| old != *item),
         };
         let changed: Vec<Key> = new
             .iter()
             .filter(has_changed)
             .map(|(key, _)| *key)
             .collect();
+        let mut removed = BTreeMap::new();
+        if let Items::Table(old, older) = &mut *items {
+            removed.append(older);
+            removed.append(old);
+        }
         self.shared.change(|handover, now| {
+            removed.retain(|key, _| !new.contains_key(key) && handover.status(*key).is_some());
             changed
                 .into_iter()
                 .for_each(|key| handover.restart_key(now, key));
             handover.set_keys(now, new.keys().copied());
         });
-        *items = Items::Table(new);
+        *items = Items::Table(new, removed);
     }
 
     /// Replaces the preferred zones of the keys; see [`Handover::set_zones`]. Set the zone of a new key before the key.
@@ -132,8 +139,20 @@ impl<T> WorkerHandle<T> {
     {
         match &*lock(&self.items) {
             Items::Keys(item_of) => Some(item_of(key)),
-            Items::Table(items) => items.get(&key).cloned(),
+            Items::Table(items, _) => items.get(&key).cloned(),
         }
+    }
+
+    /// Returns the item of a key, also for at least [`forget_after`](crate::HandoverOptions::forget_after) after it was
+    /// removed while it ran here. A sink needs this call, because it can get records of a removed key.
+    pub fn last_item(&self, key: Key) -> Option<T>
+    where
+        T: Clone,
+    {
+        self.item(key).or_else(|| match &*lock(&self.items) {
+            Items::Keys(_) => None,
+            Items::Table(items, removed) => items.get(&key).or(removed.get(&key)).cloned(),
+        })
     }
 
     /// Reports that this node cannot work on any key; see [`Handover::report_failure`].

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::shared::Shared;
-use crate::{Error, Group, Key, Origin, STATE_BYTES_MAX};
+use crate::{Error, Group, Key, Membership, Origin, STATE_BYTES_MAX};
 
 /// The state of a key: small bytes that move with it from owner to owner.
 ///
@@ -50,14 +50,33 @@ impl KeyState {
         &self.origin
     }
 
-    /// Returns false if another member may have taken over the key, because this node was stalled or cut off. Check it
-    /// before each effect that must not happen twice. The function is then told to stop, and is started again with the
-    /// newest state.
+    /// Returns false if this member knows that another one may have taken over the key: after a stall, or when a split of
+    /// the network has ended. Check it before each effect that must not happen twice. The function is then told to stop, and
+    /// is started again with the newest state.
+    ///
+    /// During a split, each side runs the key, and this call returns true on both. If only one side may act, also check
+    /// [`has_majority`](KeyState::has_majority).
     pub fn may_act(&self) -> bool {
         let lease = self.shared.cluster.lease();
         self.shared.with_handover(|handover| {
             !self.signal.is_over() && handover.may_act(Instant::now(), self.key, &lease)
         })
+    }
+
+    /// Returns true if this member is in contact with more than half of a cluster that has `size` members, itself included.
+    /// Give the largest number of members that can run at the same time.
+    ///
+    /// A member that is cut off alone notices that within 2.5 [watch intervals](crate::Timing::watch_interval), before the
+    /// others take its keys. Several members that are cut off together need as long as the others, so two owners can overlap
+    /// for some seconds. Only the destination can rule that out, with a lock or a transaction.
+    pub fn has_majority(&self, size: usize) -> bool {
+        let cluster = &self.shared.cluster;
+        // A member that hears nobody keeps its view for a while.
+        let members = match cluster.lease().cut_off_since(Instant::now()) {
+            Some(_) => 1,
+            None => cluster.view().members().len(),
+        };
+        members > size / 2
     }
 
     /// Reports that the key costs `amount` in each `interval`, such as the rows of a poll. If the costs overload a member, a

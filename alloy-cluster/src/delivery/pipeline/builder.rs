@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use super::driver::blocking;
 use super::{Numbering, Pipeline};
 use crate::delivery::{DeliveryOptions, Directory, Recovery, SinkOptions};
-use crate::{Cluster, ClusterConfig, Error, Key, Node, NodeName, StateFolder, Worker};
+use crate::{Cluster, ClusterConfig, Error, Key, KeyRing, Node, NodeName, StateFolder, Worker};
 
 /// The size of a segment. Each copy of another member's backlog takes at least one.
 const SEGMENT_BYTES: u64 = 8 << 20;
@@ -21,6 +21,7 @@ pub struct PipelineBuilder {
     name: String,
     node: Option<Node>,
     join: Vec<String>,
+    keys: Option<KeyRing>,
     cluster: Option<Cluster>,
     numbering: Numbering,
     log_options: alloy_wal::Options,
@@ -35,6 +36,7 @@ impl Pipeline<Directory> {
             name: name.to_owned(),
             node: None,
             join: Vec::new(),
+            keys: None,
             cluster: None,
             numbering: Numbering {
                 recovery: Recovery::Copy,
@@ -68,8 +70,14 @@ impl PipelineBuilder {
         self
     }
 
+    /// Encrypts the packets and streams between the members with these keys.
+    pub fn with_encryption(mut self, keys: KeyRing) -> Self {
+        self.keys = Some(keys);
+        self
+    }
+
     /// Uses an existing node in place of `with_node` and `with_join`: that of [another pipeline](Pipeline::cluster), or one
-    /// that you [bind](Cluster::builder) and run, as with a zone or encryption. Its pipelines and workers need different names.
+    /// that you [bind](Cluster::builder) and run, as with a zone. Its pipelines and workers need different names.
     pub fn with_cluster(mut self, cluster: Cluster) -> Self {
         self.cluster = Some(cluster);
         self
@@ -113,7 +121,8 @@ impl PipelineBuilder {
     /// [`StableKey`](crate::StableKey).
     ///
     /// # Errors
-    /// The folder is in use or cannot be written, the address cannot be bound, or `with_join` lacks `with_node`.
+    /// The folder is in use or cannot be written, the address cannot be bound, `with_join` lacks `with_node`, or
+    /// `with_encryption` comes with `with_cluster`.
     pub async fn build<T: Clone + Send + 'static>(
         self,
         items: impl IntoIterator<Item = (Key, T)>,
@@ -133,11 +142,13 @@ impl PipelineBuilder {
             source,
         })?;
         let (cluster, node) = match self.cluster {
+            Some(_) if self.keys.is_some() => return Err(Error::EncryptionOfSharedNode),
             Some(cluster) => (cluster, None),
             None => {
                 let alone = || Node::new("alone", ([127, 0, 0, 1], 0).into());
                 let mut config = ClusterConfig::new(&name, self.node.unwrap_or_else(alone));
                 config.join = self.join;
+                config.keys = self.keys;
                 let (cluster, driver) = Cluster::builder(config).bind().await?;
                 (cluster, Some(Box::new(driver)))
             }
