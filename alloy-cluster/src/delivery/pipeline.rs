@@ -23,7 +23,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 pub use self::builder::PipelineBuilder;
-use self::driver::Driver;
+use self::driver::{COMMANDS_MAX, Driver};
 pub use self::output::{AppendError, Output};
 use super::folder::LogFolder;
 use super::outbox::Outbox;
@@ -36,25 +36,25 @@ use crate::timeouts::{MEMBER_TIMEOUT, TICK};
 use crate::worker::{BACKLOGS, with_text, without_error};
 use crate::{Cluster, Departure, Error, Key, Membership, StopSignal, Worker, WorkerHandle};
 
-/// The most messages, and the most commands, that wait for the outbox.
+/// The most messages that wait for the outbox.
 const QUEUE_MAX: usize = 1024;
 
 /// Runs a job for each key that this member owns, and gives each key's records to a sink in their order, whichever member
 /// has appended them.
 ///
-/// Begin with [`Pipeline::builder`]. Records wait in a write-ahead log until the sink has taken them, and a job appends its
-/// progress together with its records.
+/// Begin with [`Pipeline::builder`]. Records wait in a write-ahead log until the sink has taken them, and a job appends them
+/// with their positions in the source, or together with its progress.
 ///
-/// | event | by default | [with replay](PipelineBuilder::with_replay) |
+/// | event | by default | with [positions](PipelineBuilder::with_positions) or [replay](PipelineBuilder::with_replay) |
 /// | --- | --- | --- |
 /// | members join, leave or restart | nothing is lost or repeated | the same |
 /// | a member dies, also with its disk | another member delivers its copy of the backlog. The job repeats its last second | the job goes on after the last delivered record |
 /// | a backlog is lost together with its copy | its records are [reported](DeliveryStatus::missing_records) | nothing is lost |
 /// | the network is split | both sides run the job, and records can come twice or [late](DeliveryStatus::late_records) | records can come twice |
 ///
-/// A sink with transactions stores each record exactly once: with replay it skips the [sequences](Outgoing::sequence) that it
-/// has, and otherwise the pairs of [epoch](Outgoing::epoch) and sequence. A job that reads records again without replay
-/// repeats their sequences in a new epoch.
+/// A sink with transactions stores each record exactly once if it skips the [positions](Outgoing::position) up to the highest
+/// one that it has. The [crate's first program](crate#a-pipeline) has positions. Records without them are told apart by their
+/// [epoch](Outgoing::epoch) and [sequence](Outgoing::sequence).
 ///
 /// ```
 /// use alloy_cluster::{Key, Outgoing, Output, Pipeline, StableKey, StopSignal};
@@ -258,7 +258,7 @@ impl<F: LogFolder, T: Clone + Send + 'static> Pipeline<F, T> {
             tasks.spawn(node.run());
         }
 
-        let (commands, queue) = mpsc::channel(QUEUE_MAX);
+        let (commands, queue) = mpsc::channel(COMMANDS_MAX);
         let (calls, new_calls) = mpsc::unbounded_channel();
         let (new_replies, replies) = mpsc::unbounded_channel();
         let channel = format!("{name}{BACKLOGS}");

@@ -143,7 +143,15 @@ impl Jobs {
         self.tasks.join_next_with_id().await
     }
 
-    pub(super) fn handle_ended(&mut self, now: Instant, ended: Ended) {
+    /// Handles a task that has ended, and all others that have. The runtime lets a worker await only some of them in a turn.
+    pub(super) fn handle_ended(&mut self, now: Instant, first: Ended) {
+        self.end_task(now, first);
+        while let Some(ended) = self.tasks.try_join_next_with_id() {
+            self.end_task(now, ended);
+        }
+    }
+
+    fn end_task(&mut self, now: Instant, ended: Ended) {
         let id = ended.as_ref().map_or_else(JoinError::id, |(id, _)| *id);
         let Some(&key) = self.keys.get(&id) else {
             return;

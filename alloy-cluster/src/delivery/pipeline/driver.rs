@@ -19,8 +19,9 @@ use crate::{Cluster, Incoming, Key, Membership, STATE_BYTES_MAX, WorkerHandle};
 
 /// The interval of syncs.
 const SYNC_INTERVAL: Duration = Duration::from_millis(200);
-/// The most commands in one turn.
-const TURN_COMMANDS_MAX: usize = 1024;
+/// The most commands that wait for the outbox. A job has one at a time. Some work between two turns grows with the keys, so a
+/// turn takes all commands: with a limit below the number of keys, a start or a stop of all jobs would cost their square.
+pub(super) const COMMANDS_MAX: usize = 1 << 18;
 
 /// An input of the outbox. A job that is aborted does not read its reply.
 #[derive(Debug)]
@@ -134,7 +135,7 @@ impl Driver {
                 tokio::select! {
                     Some(reply) = self.replies.recv() => commands.push(reply),
                     Some(message) = self.messages.recv() => commands.push(Command::Message(message)),
-                    _ = self.commands.recv_many(&mut commands, TURN_COMMANDS_MAX) => {}
+                    _ = self.commands.recv_many(&mut commands, COMMANDS_MAX) => {}
                 }
             };
             let _due = timeout_at(turn.outbox.dispatcher().poll_deadline().into(), next).await;
