@@ -143,7 +143,7 @@ impl Worker {
 
     /// Creates a worker with a handover that has its own options, sharder, keys or states.
     pub fn with_handover(cluster: Cluster, name: &str, handover: Handover) -> Worker {
-        Worker::assemble(Shared::new(name, cluster, handover), Items::keys())
+        Worker::assemble(Shared::new(name, cluster, handover), Items::Keys(|key| key))
     }
 }
 
@@ -175,12 +175,11 @@ impl<T: Clone + Send + 'static> Worker<T> {
     }
 
     fn assemble(shared: Shared, items: Items<T>) -> Worker<T> {
-        let (patience, stop_patience) = (Duration::from_secs(10), NEVER);
         let settings = Settings {
             incoming: None,
             store: None,
-            patience,
-            stop_patience,
+            patience: Duration::from_secs(10),
+            stop_patience: NEVER,
         };
         Worker {
             handle: WorkerHandle::new(shared, items),
@@ -345,12 +344,6 @@ async fn run(
     until: impl Future,
     last_work: impl Future,
 ) -> Result<Departure, Error> {
-    let Settings {
-        incoming,
-        store,
-        patience,
-        stop_patience,
-    } = settings;
     if !(1..=255).contains(&shared.name.len()) {
         return Err(Error::Length {
             field: "a worker's name",
@@ -359,27 +352,27 @@ async fn run(
             max: 255,
         });
     }
-    if store.is_some() {
+    if settings.store.is_some() {
         shared.change(|handover, now| handover.expect_saved_states(now, &Hint::default()));
     }
     let store_error = |source| Error::Store {
         worker: shared.name.clone(),
         source,
     };
-    let mut registration = Registration::new(shared.clone(), incoming)?;
+    let mut registration = Registration::new(shared.clone(), settings.incoming)?;
     let working = async {
-        let saver = match store {
+        let saver = match settings.store {
             Some(store) => Some(Saver::load(&shared, store).await?),
             None => None,
         };
         let jobs = Jobs::new(
             work,
             shared.clone(),
-            stop_patience.min(stop_patience_max(&shared)),
+            settings.stop_patience.min(stop_patience_max(&shared)),
         );
         let session = async {
             let session = Session::new(&shared, &registration, jobs);
-            let departure = session.run(until, patience).await;
+            let departure = session.run(until, settings.patience).await;
             last_work.await;
             departure
         };

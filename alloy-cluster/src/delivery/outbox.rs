@@ -53,10 +53,7 @@ pub struct Outbox {
 
 impl std::fmt::Debug for Outbox {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter
-            .debug_tuple("Outbox")
-            .field(&self.dispatcher)
-            .finish()
+        write!(formatter, "Outbox({:?})", self.dispatcher)
     }
 }
 
@@ -231,7 +228,6 @@ impl Outbox {
     /// Returns the state of delivery, without the number of owned keys.
     pub fn status(&self) -> DeliveryStatus {
         let counts = self.requests.counts();
-        let failing_keys: BTreeSet<Key> = self.requests.failing_keys().collect();
         DeliveryStatus {
             stored_records: counts.stored,
             refused_records: counts.refused,
@@ -240,7 +236,7 @@ impl Outbox {
             discarded_records: counts.discarded,
             missing_records: self.missing.records(),
             waiting_keys: self.unknown.len() as u64,
-            failing_keys: failing_keys.into_iter().collect(),
+            failing_keys: Vec::from_iter(BTreeSet::from_iter(self.requests.failing_keys())),
             last_error: self.requests.last_error.clone(),
             ..self.dispatcher.status()
         }
@@ -431,9 +427,10 @@ impl Outbox {
     ) -> alloy_wal::Result<Position> {
         let wal = &self.own.wal;
         if self.is_unwritable {
-            let bytes = wal.stats().disk_bytes;
-            let limit = Limit::Disk;
-            return Err(alloy_wal::Error::Full { limit, bytes });
+            return Err(alloy_wal::Error::Full {
+                limit: Limit::Disk,
+                bytes: wal.stats().disk_bytes,
+            });
         }
         let mut encoded = Vec::with_capacity(records.len());
         for (index, content) in records.iter().enumerate() {

@@ -114,10 +114,7 @@ impl Numbering {
 
 impl<F, T> std::fmt::Debug for Pipeline<F, T> {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter
-            .debug_tuple("Pipeline")
-            .field(&self.worker)
-            .finish()
+        write!(formatter, "Pipeline({:?})", self.worker)
     }
 }
 
@@ -230,14 +227,10 @@ impl<F: LogFolder, T: Clone + Send + 'static> Pipeline<F, T> {
         W: Future<Output = Result<(), E>> + Send + 'static,
     {
         let Pipeline {
-            node,
+            worker,
             numbering,
             sink_options,
-            worker,
-            folder,
-            options,
-            patience,
-            status,
+            ..
         } = self;
         let handle = worker.handle();
         let (cluster, name) = worker.cluster_and_name();
@@ -245,7 +238,7 @@ impl<F: LogFolder, T: Clone + Send + 'static> Pipeline<F, T> {
         worker.route_backlogs_to(for_outbox);
         let me = cluster.me().clone();
         let seed = SysRng.try_next_u64().unwrap_or(cluster.node().incarnation);
-        let open = move || Outbox::open(Instant::now(), me, options, seed, folder);
+        let open = move || Outbox::open(Instant::now(), me, self.options, seed, self.folder);
         let outbox = driver::blocking(open).await;
         let mut outbox = outbox.map_err(|source| Error::Logs { source })?;
         outbox.set_sink_options(sink_options);
@@ -254,23 +247,23 @@ impl<F: LogFolder, T: Clone + Send + 'static> Pipeline<F, T> {
         }
         // The node has a task of its own, so that it answers while the sink computes. It ends with this future.
         let mut tasks = JoinSet::new();
-        if let Some(node) = node.into_inner().expect("it is never locked") {
+        if let Some(node) = self.node.into_inner().expect("it is never locked") {
             tasks.spawn(node.run());
         }
 
         let (commands, queue) = mpsc::channel(COMMANDS_MAX);
         let (calls, new_calls) = mpsc::unbounded_channel();
         let (new_replies, replies) = mpsc::unbounded_channel();
-        let channel = format!("{name}{BACKLOGS}");
+        let syncer = outbox.syncer();
         let driver = Driver {
             cluster: cluster.clone(),
-            channel,
+            channel: format!("{name}{BACKLOGS}"),
             numbering,
             commands: queue,
             messages,
             calls,
             replies,
-            status,
+            status: self.status,
         };
         let job = Arc::new(job);
         let job_commands = commands.clone();
@@ -303,10 +296,11 @@ impl<F: LogFolder, T: Clone + Send + 'static> Pipeline<F, T> {
             }
         };
         let mut last = DeliveryStatus::default();
-        let leaving = async { last = driver::leave(&commands, patience).await };
+        let leaving = async { last = driver::leave(&commands, self.patience).await };
         let departure = tokio::select! {
             departure = worker.run_then(work, until, leaving) => departure?,
             never = driver.run(outbox, handle) => match never {},
+            never = driver::keep_syncing(syncer) => match never {},
             never = calls::run(sink, sink_options.timeout, new_calls, new_replies) => match never {},
         };
         if !tasks.is_empty() {

@@ -53,19 +53,13 @@ pub struct JobStats {
     pub saves_failed: u64,
 }
 
-impl Items<Key> {
-    pub(super) fn keys() -> Self {
-        Items::Keys(|key| key)
-    }
-}
-
 impl WorkerHandle {
     /// Replaces the keys. Jobs of removed keys are told to stop, and the states of these keys are kept for
     /// [`forget_after`](crate::HandoverOptions::forget_after).
     pub fn set_keys(&self, keys: impl IntoIterator<Item = Key>) {
-        let keys: Vec<Key> = keys.into_iter().collect();
+        let keys = Vec::from_iter(keys);
         let mut items = lock(&self.items);
-        *items = Items::keys();
+        *items = Items::Keys(|key| key);
         self.shared
             .change(|handover, now| handover.set_keys(now, keys));
     }

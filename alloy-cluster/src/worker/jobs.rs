@@ -167,12 +167,12 @@ impl Jobs {
                 WorkerReportKind::JobPanicked { key, message }
             }),
         };
-        let has_failed = fault.is_some();
-        if let Some(fault) = fault {
-            self.report(now, key, fault);
-        }
+        let Some(fault) = fault else {
+            return self.handle_returned(key);
+        };
+        self.report(now, key, fault);
         self.handle_returned(key);
-        if has_failed && self.jobs.get(&key).is_some_and(|job| !*job.stop.borrow()) {
+        if self.jobs.get(&key).is_some_and(|job| !*job.stop.borrow()) {
             let state = self
                 .shared
                 .with_handover(|handover| handover.state(key))
@@ -215,10 +215,9 @@ impl Jobs {
             Ok(())
         });
         self.keys.insert(task.id(), key);
-        let task = Some(task);
         Job {
             stop,
-            task,
+            task: Some(task),
             is_awaited: false,
             is_aborted: false,
             deadline: None,

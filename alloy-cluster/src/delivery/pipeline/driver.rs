@@ -81,15 +81,11 @@ struct Running {
 
 impl Driver {
     /// Runs the outbox, and tells the worker once a second whether this member fails.
-    pub(super) async fn run<T: Clone>(self, outbox: Outbox, worker: WorkerHandle<T>) -> Infallible {
-        let syncer = outbox.syncer();
-        tokio::select! {
-            never = self.take_turns(outbox, worker) => never,
-            never = keep_syncing(syncer) => never,
-        }
-    }
-
-    async fn take_turns<T: Clone>(mut self, outbox: Outbox, worker: WorkerHandle<T>) -> Infallible {
+    pub(super) async fn run<T: Clone>(
+        mut self,
+        outbox: Outbox,
+        worker: WorkerHandle<T>,
+    ) -> Infallible {
         let mut turn = Box::new(Turn {
             numbering: self.numbering,
             outbox,
@@ -232,13 +228,15 @@ impl Turn {
     /// Makes a job the one that appends for its key. Returns false if its progress is unknown.
     fn start(&mut self, now: Instant, job: Arc<Job>) -> bool {
         let key = job.state.key();
-        let running = Running {
-            job: job.clone(),
-            saved: None,
-            position: None,
-            stopping: None,
-        };
-        self.running.insert(key, running);
+        self.running.insert(
+            key,
+            Running {
+                job: job.clone(),
+                saved: None,
+                position: None,
+                stopping: None,
+            },
+        );
         let Some(numbering) = self.numbering else {
             // A job that was aborted may have left progress, which is older than that of this one.
             self.outbox.forget_key(key);
@@ -353,7 +351,7 @@ pub(super) async fn leave(commands: &mpsc::Sender<Command>, patience: Duration) 
         .expect("the driver runs as long as the worker")
 }
 
-async fn keep_syncing(syncer: Syncer) -> Infallible {
+pub(super) async fn keep_syncing(syncer: Syncer) -> Infallible {
     loop {
         sleep(SYNC_INTERVAL).await;
         let syncer = syncer.clone();
