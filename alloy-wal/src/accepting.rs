@@ -48,7 +48,9 @@ impl Log {
 
     fn try_append_written(&self, batch: &[&[u8]], stamp_ms: u64) -> Result<Range<Position>> {
         // While older records cannot be written or synced, no new ones are staged.
-        self.write()?;
+        if self.has_work_before_append() {
+            self.write()?;
+        }
         // With the write baton, no other thread writes the batch between a failure and its withdrawal.
         let held = self.take_baton(Baton::Write, |_| false)?;
         let positions = self.append(batch, stamp_ms)?;
@@ -59,6 +61,14 @@ impl Log {
         // The batch is accepted. If the sync fails, the next call repeats it and returns its error.
         let _ = self.sync_if_due();
         Ok(positions)
+    }
+
+    /// Returns true if `write` may have something to do. It takes the lock several times, which small appends would notice.
+    fn has_work_before_append(&self) -> bool {
+        let state = self.lock();
+        state.watermarks.written < state.watermarks.staged
+            || !state.freed.is_empty()
+            || state.recent.unsynced_bytes() as u64 > self.options.unsynced_bytes_max()
     }
 
     /// Withdraws a batch after a write has failed, and returns the error for the caller. Returns `Ok`

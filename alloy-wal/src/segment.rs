@@ -269,7 +269,11 @@ impl Segment {
     /// Adds the location of a record to the index, if the index has no entry near it.
     pub(crate) fn note(&self, entry: IndexEntry) {
         let mut index = lock(&self.index);
-        let after = index.partition_point(|known| known.position <= entry.position);
+        let after = match index.last() {
+            // A writer, and a reader that is the first one here, need no search.
+            Some(last) if last.position <= entry.position => index.len(),
+            _ => index.partition_point(|known| known.position <= entry.position),
+        };
         let far = |known: &IndexEntry| known.offset.abs_diff(entry.offset) >= INDEX_STEP;
         if after
             .checked_sub(1)

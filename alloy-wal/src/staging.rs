@@ -152,6 +152,10 @@ impl Staging {
         let Some(chunk) = self.chunks.back_mut() else {
             return;
         };
+        if chunk.entries.is_empty() {
+            // The list stays in memory until the next sync, and often gets no further batch.
+            chunk.entries.reserve_exact(batch.len());
+        }
         for (index, payload) in batch.iter().enumerate() {
             let offset = chunk.buffer.len();
             chunk.buffer.extend_from_slice(&[0; FRAME_HEADER]);
@@ -367,6 +371,22 @@ mod tests {
     fn write(staging: &mut Staging) {
         staging.push(0, &[&[7; 100]], frame_bytes(100), 0);
         assert_eq!(staging.take().len(), 1);
+    }
+
+    #[test]
+    fn the_unsynced_bytes_are_those_of_the_parts_after_the_last_sync() {
+        let (mut staging, mut recent) = (Staging::default(), Recent::default());
+        for first in 0..3 {
+            staging.push(first, &[&[7; 100]], frame_bytes(100), 0);
+            let chunk = staging.take().pop_front().expect("one is staged");
+            recent.push(chunk.freeze());
+        }
+        let part_bytes = MARK_BYTES + frame_bytes(100);
+        assert_eq!(recent.unsynced_bytes(), 3 * part_bytes);
+        for (durable, parts) in [(0, 3), (2, 1), (3, 0)] {
+            recent.handle_synced(durable);
+            assert_eq!(recent.unsynced_bytes(), parts * part_bytes);
+        }
     }
 
     #[test]
