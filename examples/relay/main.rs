@@ -4,9 +4,9 @@
 //! relay NAME LISTEN JOIN[,JOIN] FOLDER SOURCE TARGET TABLE...
 //! ```
 //!
-//! Each table in `SOURCE` has the columns `id` and `body`, and only gets rows with higher ids. `TARGET` gets the table
-//! `copies`. The program runs `sqlite3`, where a service would use a client library. `alloy-bin/tests/system/libraries.py`
-//! has the drills.
+//! Each table in `SOURCE` has the columns `id` and `body`, and only gets rows with higher ids. `TARGET` gets the rows in the
+//! table `copies`, and the last id of each source in `positions`. The program runs `sqlite3`, where a service would use a
+//! client library. `alloy-bin/tests/system/libraries.py` has the drills.
 
 use std::error::Error;
 use std::io::{self, Write};
@@ -20,7 +20,9 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
 const USAGE: &str = "usage: relay NAME LISTEN JOIN[,JOIN] FOLDER SOURCE TARGET TABLE...";
-/// The wait at the end of a table, and after a failure.
+const SCHEMA: &str = "CREATE TABLE IF NOT EXISTS copies (source TEXT, id INTEGER, body);
+    CREATE TABLE IF NOT EXISTS positions (key TEXT PRIMARY KEY, position INTEGER);";
+/// The wait at the end of a table.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const ROWS_MAX: usize = 1000;
 
@@ -39,7 +41,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let pipeline = Pipeline::builder("relay", folder)
         .with_node(name.as_str(), listen.parse()?)
         .with_join(join.split(','))
-        .with_replay()
+        .with_positions()
         .build(tables.iter().map(|table| (Key::of(table), table.clone())))
         .await?
         .with_sink_options(sink_options);
@@ -57,70 +59,69 @@ async fn main() -> Result<(), Box<dyn Error>> {
             _ = terminate.recv() => {}
         }
     };
-    let source = source.clone();
-    let job = move |table, output, stop| follow(source.clone(), table, output, stop);
+    let databases = [source.clone(), target.clone()];
+    let job = move |table, output, stop| follow(databases.clone(), table, output, stop);
     let ending = pipeline
-        .run(job, |records| store(target, records), until)
+        .try_run(job, |records| store(target, records), until)
         .await?;
     eprintln!("{ending:?}");
     Ok(())
 }
 
-/// The job of one table. Its progress is the id of the last row.
-async fn follow(source: String, table: String, output: Output, stop: StopSignal) {
-    let progress = output.progress().and_then(|bytes| bytes.first_chunk());
-    let mut last_id = progress.map_or(i64::MIN, |bytes| i64::from_le_bytes(*bytes));
+/// The job of one table. It begins after the last row that the target has, also when it starts again after an error.
+async fn follow(
+    [source, target]: [String; 2],
+    table: String,
+    output: Output,
+    stop: StopSignal,
+) -> Result<(), Box<dyn Error + Send + Sync>> {
+    let query = format!(
+        "{SCHEMA} SELECT position FROM positions WHERE key = '{}';",
+        output.key()
+    );
+    let mut last_id = match sqlite(&target, query).await?.trim() {
+        "" => i64::MIN,
+        mark => mark.parse()?,
+    };
     let mut wait = Duration::ZERO;
     while !stop.is_requested_within(wait).await {
-        wait = POLL_INTERVAL;
-        match append_rows(&source, &table, &mut last_id, &output).await {
-            Ok(ROWS_MAX) => wait = Duration::ZERO,
-            Ok(_) => {}
-            Err(error) => eprintln!("{table}: {error}"),
+        // In hexadecimal digits, a body needs no quoting and has no line break.
+        let query = format!(
+            "SELECT id, hex(body) FROM \"{table}\" WHERE id > {last_id} ORDER BY id LIMIT {ROWS_MAX};"
+        );
+        let mut records = Vec::new();
+        for row in sqlite(&source, query).await?.lines() {
+            let (id, body) = row.split_once('|').ok_or("a row has no body")?;
+            last_id = id.parse()?;
+            let position =
+                u64::try_from(last_id).map_err(|_| format!("{table} has the negative id {id}"))?;
+            records.push((position, format!("'{table}', x'{body}'")));
         }
+        wait = match records.len() {
+            ROWS_MAX => Duration::ZERO,
+            _ => POLL_INTERVAL,
+        };
+        output.append_at(records).await?;
     }
+    Ok(())
 }
 
-/// Appends the next rows, each as the SQL literals of its copy. Returns their number.
-async fn append_rows(
-    source: &str,
-    table: &str,
-    last_id: &mut i64,
-    output: &Output,
-) -> Result<usize, Box<dyn Error>> {
-    // In hexadecimal digits, a body needs no quoting and has no line break.
-    let query = format!(
-        "SELECT id, hex(body) FROM \"{table}\" WHERE id > {last_id} ORDER BY id LIMIT {ROWS_MAX};"
-    );
-    let (mut records, mut id) = (Vec::new(), *last_id);
-    for row in sqlite(source, query).await?.lines() {
-        let (number, body) = row.split_once('|').ok_or("a row has no body")?;
-        id = number.parse()?;
-        records.push(format!("'{table}', {id}, x'{body}'").into());
-    }
-    let count = records.len();
-    output.append(records, id.to_le_bytes().to_vec()).await?;
-    *last_id = id;
-    Ok(count)
-}
-
-/// The sink. One transaction stores the rows that are not below their key's mark, and moves the mark.
+/// The sink. One transaction stores the rows that are above their key's mark, and moves the mark.
 async fn store(target: &str, records: Vec<Outgoing>) -> io::Result<()> {
     let mut rows = Vec::new();
     for record in records {
+        let id = record.position.expect("the jobs append with positions");
         let copy = String::from_utf8_lossy(&record.bytes);
-        rows.push(format!("('{}', {}, {copy})", record.key, record.sequence));
+        rows.push(format!("('{}', {id}, {copy})", record.key));
     }
     let script = format!(
-        "CREATE TEMP TABLE request (key TEXT, sequence, source, id, body);
+        "CREATE TEMP TABLE request (key TEXT, id, source, body);
         INSERT INTO request VALUES {};
         BEGIN IMMEDIATE;
-        CREATE TABLE IF NOT EXISTS copies (source TEXT, id INTEGER, body);
-        CREATE TABLE IF NOT EXISTS marks (key TEXT PRIMARY KEY, next INTEGER);
-        INSERT INTO copies SELECT source, id, body FROM request LEFT JOIN marks USING (key)
-            WHERE sequence >= coalesce(next, 0) ORDER BY sequence;
-        INSERT INTO marks SELECT key, max(sequence) + 1 FROM request GROUP BY key
-            ON CONFLICT (key) DO UPDATE SET next = max(next, excluded.next);
+        INSERT INTO copies SELECT source, id, body FROM request LEFT JOIN positions USING (key)
+            WHERE id > coalesce(position, -1) ORDER BY id;
+        INSERT INTO positions SELECT key, max(id) FROM request GROUP BY key
+            ON CONFLICT (key) DO UPDATE SET position = max(position, excluded.position);
         COMMIT;",
         rows.join(",")
     );
@@ -166,9 +167,8 @@ async fn print_status(mut updates: watch::Receiver<DeliveryStatus>) {
     while updates.changed().await.is_ok() {
         let status = updates.borrow().clone();
         eprintln!(
-            "owned={} waiting={} backlog={} age={:?} stored={} last_error={:?}",
+            "owned={} backlog={} age={:?} stored={} last_error={:?}",
             status.owned_keys,
-            status.waiting_keys,
             status.backlog_records,
             status.backlog_age,
             status.stored_records,

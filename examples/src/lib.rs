@@ -13,14 +13,16 @@ struct ClusterGuide;
 /// Runs the README's example of the libraries twice in one folder. The second run continues after the rows of the first.
 ///
 /// ```
-/// # use std::{sync::Mutex, time::Duration};
+/// # use std::sync::Mutex;
 /// # static STORED: Mutex<Vec<(Key, u64)>> = Mutex::new(Vec::new());
-/// # async fn read_rows<B: From<String>>(_table: &str, first: u64) -> Vec<B> {
-/// #     vec![first.to_string().into()]
+/// # async fn read_mark(key: Key) -> std::io::Result<u64> {
+/// #     Ok(STORED.lock().unwrap().iter().rfind(|(other, _)| *other == key).map_or(0, |(_, id)| *id))
+/// # }
+/// # async fn read_rows(_table: &str, last: u64) -> std::io::Result<Vec<(u64, String)>> {
+/// #     Ok(vec![(last + 1, "a row".to_owned())])
 /// # }
 /// # async fn store(records: Vec<alloy_cluster::Outgoing>) -> bool {
-/// #     let row = |bytes: &[u8]| String::from_utf8_lossy(bytes).parse().unwrap();
-/// #     STORED.lock().unwrap().extend(records.iter().map(|record| (record.key, row(&record.bytes))));
+/// #     STORED.lock().unwrap().extend(records.iter().map(|record| (record.key, record.position.unwrap())));
 /// #     true
 /// # }
 /// # async fn ctrl_c() {
@@ -29,14 +31,16 @@ struct ClusterGuide;
 /// #     tokio::time::timeout(Duration::from_secs(60), wait).await.expect("rows arrive");
 /// # }
 /// use alloy_cluster::{Key, Output, Pipeline, StableKey, StopSignal};
+/// use std::{error::Error, time::Duration};
 ///
-/// async fn follow(table: &str, output: Output, stop: StopSignal) {
-///     while !stop.is_requested_within(std::time::Duration::from_millis(100)).await {
-///         let rows = read_rows(table, output.next_sequence()).await; // continues on any member
-///         if let Err(error) = output.append(rows, "").await {
-///             eprintln!("{table}: {error}");
-///         }
+/// async fn follow(table: &str, output: Output, stop: StopSignal) -> Result<(), Box<dyn Error + Send + Sync>> {
+///     let mut last = read_mark(output.key()).await?; // the last id that the sink has
+///     while !stop.is_requested_within(Duration::from_millis(100)).await {
+///         let rows = read_rows(table, last).await?; // the next pairs of id and content
+///         last = rows.last().map_or(last, |(id, _)| *id);
+///         output.append_at(rows).await?; // after an error, the job starts again
 ///     }
+///     Ok(())
 /// }
 ///
 /// # #[tokio::main(flavor = "current_thread")]
@@ -48,14 +52,14 @@ struct ClusterGuide;
 /// let pipeline = Pipeline::builder("tables", "data") // a name, and a folder for all files
 ///     .with_node(name, address)
 ///     .with_join(members)
-///     .with_replay() // a table can be read again
+///     .with_positions() // each record carries its id
 ///     .build(["orders", "users"].map(|table| (Key::of(table), table)))
 ///     .await?;
-/// pipeline.run(follow, store, ctrl_c()).await?; // `store` gets each table's rows in order
+/// pipeline.try_run(follow, store, ctrl_c()).await?; // `store` gets each table's rows in order
 /// # }
 /// # let stored = STORED.lock().unwrap();
 /// # let rows = stored.iter().filter(|(key, _)| *key == Key::of("users")).map(|(_, row)| *row);
-/// # assert!(rows.clone().count() > 3 && rows.zip(0..).all(|(row, next)| row == next), "{stored:?}");
+/// # assert!(rows.clone().count() > 3 && rows.zip(1..).all(|(row, next)| row == next), "{stored:?}");
 /// # Ok(())
 /// # }
 /// ```
