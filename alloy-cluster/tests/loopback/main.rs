@@ -22,6 +22,7 @@ mod jobs;
 mod members;
 mod namespaces;
 mod pipelines;
+mod recipes;
 mod released;
 mod reports;
 mod several_workers;

@@ -4,6 +4,7 @@
 //! | --- | --- | --- |
 //! | replayed | below the key's next sequence | all rows, once and in order, whatever the faults are |
 //! | copied | whose sequence it has | each row that has arrived, once |
+//! | with positions | up to the key's highest position | all rows, once and in order, whatever the faults are |
 //!
 //! No two starts of a feed have the same epoch, so epoch and sequence tell a repeated request from a row that is read again.
 
@@ -19,7 +20,20 @@ use super::schedule::SOURCES_END;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Ledger {
     feeds: BTreeMap<Key, Feed>,
+    tables: BTreeMap<Key, Table>,
     violations: Vec<String>,
+}
+
+/// A feed whose records have positions.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Table {
+    /// The first row that the source still has.
+    pub(crate) first_row: u64,
+    pub(crate) mark: Option<u64>,
+    /// The number of new rows that a sink would have skipped if its mark were the sequence.
+    pub(crate) rows_with_old_sequences: u64,
+    highest_sequence: Option<u64>,
+    stored: Vec<u64>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
@@ -42,7 +56,22 @@ impl Ledger {
         }
     }
 
+    pub(crate) fn table(&mut self, key: Key) -> &mut Table {
+        self.tables.entry(key).or_default()
+    }
+
     pub(crate) fn receive(&mut self, record: &Outgoing) {
+        if let Some(table) = self.tables.get_mut(&record.key)
+            && record.position > table.mark
+        {
+            let sequence = Some(record.sequence);
+            table.mark = record.position;
+            table.rows_with_old_sequences += u64::from(sequence <= table.highest_sequence);
+            table.highest_sequence = table.highest_sequence.max(sequence);
+            table
+                .stored
+                .push(Item::decode(record.key, &record.bytes).number);
+        }
         let Some(feed) = self.feeds.get_mut(&record.key) else {
             return;
         };
@@ -75,6 +104,12 @@ impl Ledger {
             };
             if stored != expected {
                 violations.push(format!("NotOnce: feed {key} has the rows {stored:?}"));
+            }
+        }
+        for (&key, Table { stored, .. }) in &self.tables {
+            let last = Item::latest(key, SOURCES_END).unwrap().number;
+            if !stored.iter().copied().eq(0..=last) {
+                violations.push(format!("NotOnce: table {key} has the rows {stored:?}"));
             }
         }
         violations

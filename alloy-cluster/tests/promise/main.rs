@@ -7,6 +7,7 @@
 //! | `schedules.txt` | schedules that show a rule of the product which few seeds reach |
 //! | `world.rs`, `member.rs`, `disk.rs` | the network and the endpoint, one process, and its volume |
 //! | `jobs.rs`, `sources.rs` | the program on top of the library |
+//! | `tables.rs` | another program, with positions and sources that change |
 //! | `seeds.rs`, `suite.rs` | runs seeds and listed schedules, and prints those that fail |
 //! | `listed.rs` | the mark of a schedule that is expected to fail |
 //! | `record.rs`, `totals.txt` | the totals that the fixed sets may not exceed |
@@ -40,6 +41,7 @@ mod schedule;
 mod seeds;
 mod sources;
 mod suite;
+mod tables;
 mod times;
 mod world;
 
@@ -49,7 +51,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use checker::Totals;
-use history::{Item, SLOT_MS};
+use history::{Item, KEYS, SLOT_MS, TARGETS};
 use listed::Listed;
 use record::Record;
 use run::Run;
@@ -57,7 +59,9 @@ use schedule::{FAULTS_BEGIN, Kind, Schedule};
 use seeds::Simulation as _;
 use sources::Sources;
 use suite::Suite;
+use tables::Tables;
 use times::PAUSE_MS;
+use world::World;
 
 /// The seeds of an ordinary test run.
 const SEEDS: Range<u64> = 0..40;
@@ -104,6 +108,36 @@ fn a_request_that_hangs_since_a_cut_off_does_not_hold_up_the_member_afterwards()
         ..Schedule::parse("seed 0, 3 members\n30000 to 44000 ms: CutOff (0)").unwrap()
     };
     assert_eq!(SUITE.violations(&schedule), Vec::<String>::new());
+}
+
+/// Returns the schedules for a pipeline with positions, which copies no backlog.
+fn schedules_without_copies() -> impl Iterator<Item = Schedule> {
+    (200..220).map(|seed| Schedule {
+        has_copies: false,
+        ..Schedule::random(seed)
+    })
+}
+
+#[test]
+fn a_mark_of_positions_stores_each_row_once_although_the_sources_change() {
+    let mut rows_with_old_sequences = 0;
+    for schedule in schedules_without_copies() {
+        let mut ledger = World::simulate(&schedule, Tables::start).history.ledger;
+        for key in TARGETS..KEYS {
+            rows_with_old_sequences += ledger.table(key).rows_with_old_sequences;
+        }
+        assert_eq!(ledger.violations(), Vec::<String>::new(), "{schedule}");
+    }
+    println!("a mark of sequences would skip {rows_with_old_sequences} rows");
+    assert!(rows_with_old_sequences > 0, "no sequence goes back");
+}
+
+#[test]
+fn the_ledger_finds_the_rows_that_replay_skips_in_sources_that_change() {
+    assert!(schedules_without_copies().any(|schedule| {
+        let run = World::simulate(&schedule, Tables::start_with_replay);
+        !run.history.ledger.violations().is_empty()
+    }));
 }
 
 #[test]

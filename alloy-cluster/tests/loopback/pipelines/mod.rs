@@ -5,10 +5,12 @@
 //! | `world.rs` | tables, a destination, and members that relay between them |
 //! | `starts.rs` | restarts, shared nodes, and unknown progress |
 //! | `losses.rs` | lost disks, and the status |
+//! | `positions.rs` | sources that change, and failures of jobs |
 //! | `sinks.rs` | results by key, parallel requests, and keys that fail |
 #![allow(clippy::unwrap_used)]
 
 mod losses;
+mod positions;
 mod sinks;
 mod starts;
 mod world;

@@ -174,3 +174,27 @@ async fn the_keys_of_a_member_whose_sink_takes_only_empty_requests_move_for_good
     assert!(members[0].status().inability.is_some());
     world.assert_exact();
 }
+
+#[tokio::test]
+async fn a_record_at_which_the_sink_panics_stops_no_other_key() {
+    let world = World::with_rows(0);
+    // Key 0 panics in the call, and key 1 in its future.
+    let sink = |records: Vec<Outgoing>| {
+        assert!(records.iter().all(|record| record.key != 0), "a bad row");
+        async move {
+            assert!(records.iter().all(|record| record.key != 1), "a bad row");
+            true
+        }
+    };
+    let pipeline = build(world.builder("a")).await;
+    let status = pipeline.status();
+    let until = wait_until("the other keys are stored", || {
+        let status = status.borrow();
+        status.stored_records == (TABLES - 2) * 100 && status.failing_keys == [0, 1]
+    });
+    let pipeline = pipeline.with_patience(Duration::ZERO);
+    let ending = pipeline.run(append_once, sink, until).await.unwrap();
+    assert_eq!(ending.records_left, 200);
+    let error = status.borrow().last_error.clone();
+    assert_eq!(error.unwrap(), "the sink has panicked: a bad row");
+}

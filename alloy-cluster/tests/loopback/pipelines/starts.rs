@@ -4,7 +4,9 @@ use std::net::UdpSocket;
 use std::time::Duration;
 
 use alloy_cluster::delivery::AppendError;
-use alloy_cluster::{Departure, Error, Key, Outgoing, Output, Pipeline, StopSignal};
+use alloy_cluster::{
+    Departure, Error, Key, KeyRing, Membership, Outgoing, Output, Pipeline, StopSignal,
+};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
@@ -148,4 +150,27 @@ async fn an_output_that_outlives_its_job_appends_nothing() {
         assert_eq!(new.next_sequence(), 3);
     };
     pipeline.run(job, async |_| true, test).await.unwrap();
+}
+
+#[tokio::test]
+async fn members_with_encryption_meet_only_those_that_have_their_key() {
+    fn keys(byte: u8) -> KeyRing {
+        KeyRing::new(std::num::NonZeroU8::MIN, [byte; 32])
+    }
+    let world = World::with_rows(1);
+    let members = world
+        .cluster(["a", "b"], |builder| builder.with_encryption(keys(1)))
+        .await;
+    let first = &members[0].cluster;
+    let builder = world.builder("c").with_join([first.node().address]);
+    let _stranger = world.start(builder.with_encryption(keys(2))).await;
+    wait_until("the stranger is refused", || {
+        first.refused() != Default::default()
+    })
+    .await;
+    assert_eq!(first.view().members().len(), 2);
+
+    let shared = world.builder("d").with_cluster(first.clone());
+    let error = shared.with_encryption(keys(1)).build([(0, ())]).await;
+    assert!(matches!(error, Err(Error::EncryptionOfSharedNode)));
 }
