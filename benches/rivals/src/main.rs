@@ -9,6 +9,7 @@
 //! | commitlog 0.2 | CRC-32C | never | a buffer of messages |
 #![forbid(unsafe_code)]
 
+mod calls;
 mod replay;
 mod rivals;
 
@@ -18,6 +19,9 @@ use std::sync::{Mutex, PoisonError};
 use benches::wal::{Candidate, Case, Subject};
 
 fn main() {
+    if std::env::args().any(|argument| argument == "calls") {
+        return calls::run(&std::env::temp_dir());
+    }
     if std::env::args().any(|argument| argument == "reopen") {
         return replay::run(1, &std::env::temp_dir());
     }
