@@ -265,9 +265,8 @@ fn of_fault(hit: &Hit, run: &Run) -> Vec<Budget> {
             budgets.extend(of_death(hit, run, at + DETECTION_MS));
             budgets.extend(of_partition(hit, run));
         }
-        Kind::LoneStart | Kind::OneWayLink if hit.overlaps(run) => {
-            budgets.extend(of_partition(hit, run))
-        }
+        Kind::LoneStart => budgets.extend(of_partition(hit, run)),
+        Kind::OneWayLink if hit.overlaps(run) => budgets.extend(of_partition(hit, run)),
         // A key that moves between the two runs on both.
         Kind::OneWayLink => budgets.push(Budget::of_kinds(
             hit.cause(SPLIT),
