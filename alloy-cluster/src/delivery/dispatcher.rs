@@ -13,7 +13,6 @@ use super::context::Context;
 use super::copier::{Copier, Need};
 use super::copies::{Copies, Room};
 use super::health::{Health, Progress};
-use super::lone_start::LoneStart;
 use super::parcel::{Message, Parcel};
 use super::reports::{Announcement, Reports};
 use super::saved::{self, Saver};
@@ -47,8 +46,7 @@ const LAG_MAX: Duration = Duration::from_secs(2);
 ///    most for [`backlog_wait`](DeliveryOptions::backlog_wait).
 /// 4. A member that [leaves](Dispatcher::hand_over), or that alone [cannot deliver](Dispatcher::inability), gives its
 ///    records to another member.
-/// 5. A member that starts and finds none of the members that it expects holds the records of shared keys for 2 s, or
-///    for up to a minute if there is a sign that others have data of them. In a split, both sides send.
+/// 5. In a split, both sides send. A member that starts and finds none of the members that it expects is such a side.
 /// 6. Copies are deleted before they take the last tenth of the space for the member's own log.
 pub struct Dispatcher {
     context: Context,
@@ -63,7 +61,6 @@ pub struct Dispatcher {
     reports: Reports,
     contact: Contact,
     expects_members: bool,
-    lone_start: LoneStart,
     /// True if the records that are being sent have to be compared with new reports or logs.
     has_news: bool,
     health: Health,
@@ -98,7 +95,6 @@ impl Dispatcher {
             reports: Reports::default(),
             contact: Contact::Starting,
             expects_members: false,
-            lone_start: LoneStart::new(now),
             has_news: false,
             health: Health::default(),
             stamps: Stamps::new(now),
@@ -182,17 +178,11 @@ impl Dispatcher {
 
     /// Sets this member's current lease, and whether it was told of addresses at which other members should be.
     pub fn set_contact(&mut self, now: Instant, lease: &Lease, expects_members: bool) {
-        let backlogs = &mut self.context.backlogs;
+        let was_apart = self.contact == Contact::Starting && self.expects_members;
         self.contact = lease.contact(now);
         self.expects_members = expects_members;
-        let is_starting = self.contact == Contact::Starting;
-        if self.lone_start.is_alone() && !is_starting && backlogs.is_ready() {
-            backlogs.begin_recovery(now);
-        }
-        if is_starting && expects_members {
-            self.lone_start.handle_missing(now, backlogs.wait());
-        } else {
-            self.lone_start.end();
+        if was_apart && self.contact != Contact::Starting && self.context.backlogs.is_ready() {
+            self.context.backlogs.begin_recovery(now);
         }
     }
 
@@ -253,7 +243,6 @@ impl Dispatcher {
             self.follow_clocks();
             self.follow_own_log();
             self.follow_deliveries();
-            self.follow_lone_start();
             let is_ordered = self.settings.is_ordered;
             let is_reported = self
                 .reports
@@ -305,12 +294,6 @@ impl Dispatcher {
         self.health.progress = progress;
         let is_delivering = progress.answers > 0 && !progress.is_failing;
         self.context.backlogs.set_delivering(now, is_delivering);
-    }
-
-    /// Notes that the destination has refused a record because it has another one for the same slot.
-    #[doc(hidden)]
-    pub fn handle_conflict(&mut self) {
-        self.has_news |= self.lone_start.handle_sign_of_others();
     }
 
     /// Returns true if the own log has records that are late.
@@ -400,7 +383,6 @@ impl Dispatcher {
     pub fn status(&self) -> DeliveryStatus {
         let mut status = DeliveryStatus {
             copy_bytes: self.copies.disk_bytes(),
-            is_in_doubt: self.lone_start.waits_for_others() && self.is_holding(LogName::Own),
             inability: self.inability(),
             backlogs: self.context.backlogs.statuses().collect(),
             ..DeliveryStatus::default()
@@ -506,9 +488,6 @@ impl Dispatcher {
     /// Ends [`Action::Probe`]. Every answer counts after which a request would not be repeated.
     pub fn handle_probed(&mut self, now: Instant, is_answered: bool) {
         self.health.handle_probed(now, self.stamp(now), is_answered);
-        if !is_answered {
-            self.has_news |= self.lone_start.handle_sign_of_others();
-        }
     }
 
     /// Ends [`Action::Save`].
@@ -664,20 +643,6 @@ impl Dispatcher {
         }
     }
 
-    /// Looks for signs of backlogs that a member which has found no other could overtake.
-    fn follow_lone_start(&mut self) {
-        let is_ready = self.settings.is_ordered && self.context.backlogs.is_ready();
-        if is_ready && self.lone_start.take_probe() {
-            self.health.probe(&mut self.context);
-        }
-        if self.health.progress.is_failing || !self.copies.is_empty() {
-            self.has_news |= self.lone_start.handle_sign_of_others();
-        }
-        if self.logs.values().any(|log| log.gate.is_holding()) {
-            self.lone_start.handle_held(self.context.now);
-        }
-    }
-
     fn advance_logs(&mut self) {
         let is_informed = self.context.backlogs.is_ready();
         let is_unable = self.inability().is_some();
@@ -720,8 +685,7 @@ impl Dispatcher {
             // A member that leaves would take the copy with it, so it adopts as long as it can pass the records on.
             let is_staying = !self.context.is_leaving(&self.context.me);
             let can_pass_on = self.has_heirs() && !(self.is_handing_over && self.is_empty());
-            let may_adopt =
-                is_informed && !self.lone_start.is_alone() && (is_staying || can_pass_on);
+            let may_adopt = is_informed && (is_staying || can_pass_on);
             self.copies.advance(&mut self.context, room, may_adopt);
         }
         let now = self.context.now;

@@ -19,7 +19,6 @@
 //! | --- | --- |
 //! | `dispatcher.rs`, `types.rs`, `context.rs` | the dispatcher, its inputs and actions, and the state that its parts share |
 //! | `dispatcher/admission.rs`, `sent_log.rs`, `gate.rs`, `index.rs`, `reports.rs` | the order: when a log is sent, which records wait, and what the others are told |
-//! | `lone_start.rs` | a member that starts and finds no other |
 //! | `stamps.rs` | the clock by which records are ordered |
 //! | `copier.rs`, `stream.rs` | the owner's side of a copy |
 //! | `copies.rs` | the holder's side of a copy |
@@ -43,7 +42,6 @@ mod health;
 mod index;
 mod key_progress;
 mod logs;
-mod lone_start;
 mod missing;
 mod outbox;
 mod parcel;

@@ -330,7 +330,7 @@ pub struct DeliveryStatus {
     pub holders: Vec<NodeName>,
     /// The reason why a log that is behind has no copy, if copies are wanted.
     pub lack_of_copy: Option<String>,
-    /// True while the records of shared keys wait, because this member has started and found no other.
+    /// Always false. A member that starts and finds no other holds no records back.
     pub is_in_doubt: bool,
     /// The reason why this member should own no keys.
     pub inability: Option<Inability>,

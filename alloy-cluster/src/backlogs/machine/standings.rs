@@ -65,11 +65,6 @@ impl Backlogs {
         stamps.max().unwrap_or(0)
     }
 
-    /// Returns the longest wait for a member that is gone.
-    pub(crate) fn wait(&self) -> Duration {
-        self.wait
-    }
-
     /// Ends the wait of a node that has just started, because it is in no cluster.
     pub(crate) fn expect_no_members(&mut self) {
         self.starting_since = None;

@@ -142,8 +142,7 @@ impl Dispatcher {
                     .backlog()
                     .is_some_and(|log| log.precedes(key, head.stamp_ms))
         });
-        let may_have_rival = head.is_shared && self.lone_start.holds(self.context.now);
-        let waits = has_older || may_have_rival || !backlogs.may_send(key, head.stamp_ms);
+        let waits = has_older || !backlogs.may_send(key, head.stamp_ms);
         (!waits).then_some(Order::Next)
     }
 }

@@ -39,13 +39,6 @@ impl Gate {
         matches!(self.0.get(), Some((Link::Cluster(_), _)))
     }
 
-    /// Tells the dispatcher that the endpoint has another value for a sample of this log.
-    pub(crate) fn report_conflict(&self) {
-        if let Some((link, _)) = self.0.get() {
-            link.input(|dispatcher, _| dispatcher.handle_conflict());
-        }
-    }
-
     /// After a stall of this process, gives the dispatcher the time to pause the log. Another member may have delivered
     /// the records that have passed before.
     pub(crate) async fn wait_after_stall(&self) {

@@ -24,11 +24,6 @@ const NO_COPY: Fault = Fault::warning(
     "undelivered data is only on this member's volume",
     "Give the other members room in their WALs, upgrade them, or keep this member's volume until the data is delivered.",
 );
-const IN_DOUBT: Fault = Fault::warning(
-    "Data is held back",
-    "this member has started and found no other, and those may have data of the same targets",
-    "Repair the network between the members, or --cluster.join-addresses. The data is sent a minute after the start at the latest.",
-);
 
 /// Turns the state of a dispatcher into problems and log lines.
 #[derive(Default)]
@@ -39,7 +34,6 @@ pub(super) struct Watcher {
     slow_disk: Condition,
     cannot_deliver: Condition,
     no_copy: Condition,
-    in_doubt: Condition,
 }
 
 impl Watcher {
@@ -63,7 +57,6 @@ impl Watcher {
             &CANNOT_DELIVER,
             detail(inability == Some(Inability::CannotDeliver)),
         );
-        self.in_doubt.set(&IN_DOUBT, detail(status.is_in_doubt));
         let lack = status.lack_of_copy.as_ref().filter(|_| has_others);
         self.without_copy_since = lack.map(|_| self.without_copy_since.unwrap_or(now));
         let lasts = self

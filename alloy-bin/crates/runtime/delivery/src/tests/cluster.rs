@@ -595,34 +595,23 @@ async fn pushed_series_are_delivered_behind_the_mark_that_other_series_have_rais
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_starts_alone_holds_its_samples_only_after_a_sign_of_others() {
-    let check = async |refusal: Option<(u16, &'static str)>| {
+async fn a_member_that_starts_alone_holds_no_sample_back() {
+    let check = async |refusal: (u16, &'static str)| {
         let mut world = World::new().await;
         let store = store::Store::of(&mut world).await;
-        store
-            .refuse(move |sample| refusal.filter(|(status, _)| *status == 503 || sample.time == 0));
+        store.refuse(move |sample| Some(refusal).filter(|_| sample.time == 0));
         let nobody = alloy_testing::process::free_addresses(1).unwrap()[0].to_string();
         let alone = member_that_joins(&world, "alone", Some(nobody), DEFAULT).await;
         let _sending = send(&alone.outbox);
         alone.accept(shared_lane(1), 0..1).await;
-        let is_settled =
-            |status: &DeliveryStatus| status.is_in_doubt || status.backlog_records == 0;
-        bounded(alone.outbox.endpoint_log.durable()).await;
-        alone
-            .has_status("the first sample is tried", is_settled)
-            .await;
+        wait_for_count(&alone.outbox, |metrics| &metrics.rejected_items, 1).await;
         alone.accept(shared_lane(2), 1..6).await;
-        bounded(alone.outbox.endpoint_log.durable()).await;
-        alone.has_status("it holds or delivers", is_settled).await;
-        alone.destination().dispatcher().status().is_in_doubt
+        wait_for_count(&alone.outbox, |metrics| &metrics.sent_items, 5).await;
     };
-    let holds = tokio::join!(
-        check(None),
-        check(Some((400, "out of order sample"))),
-        check(Some((400, "duplicate sample for timestamp"))),
-        check(Some((503, ""))),
+    tokio::join!(
+        check((400, "out of order sample")),
+        check((400, "duplicate sample for timestamp")),
     );
-    assert_eq!(holds, (false, false, true, true));
 }
 
 #[tokio::test(flavor = "multi_thread")]

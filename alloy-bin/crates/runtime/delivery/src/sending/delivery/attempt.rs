@@ -86,9 +86,6 @@ impl Delivery {
                     reason,
                     written,
                 } => {
-                    if reason == Rejection::Duplicate {
-                        self.gate.report_conflict();
-                    }
                     // A header that counts all items contradicts the error.
                     let written = written.filter(|written| *written < request.items);
                     return Ok(Sent::Refused(Refused {
