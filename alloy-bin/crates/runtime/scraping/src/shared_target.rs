@@ -6,7 +6,6 @@
 use std::time::{Duration, Instant};
 
 use alloy_ownership::Keeper;
-use alloy_ownership::internal::timeouts::RECONNECT_TIMEOUT;
 
 /// The interval at which a member that is cut off looks whether it hears the others again.
 const RECONNECT_CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -91,20 +90,13 @@ impl SharedTarget {
         is_usual
     }
 
-    /// Checks a success. If a member that is cut off could not reach the target until now, its network may be back. So
-    /// this waits a moment for the members that have scraped the target meanwhile.
-    pub(super) async fn check_success(&mut self, started: Instant) -> Result<(), Discard> {
-        self.was_replaced |= self.keeper.is_cut_off_from_several();
+    /// Checks a success. A scrape that has waited for the network is left to the members that had the target meanwhile, if
+    /// they are heard again.
+    pub(super) fn check_success(&mut self, started: Instant) -> Result<(), Discard> {
         let was_unreachable =
             std::mem::take(&mut self.has_failed) || started.elapsed() >= RETRANSMISSION_TIME;
-        if self.was_replaced && was_unreachable && (self.began_blind || self.is_blind()) {
-            let deadline = Instant::now() + RECONNECT_TIMEOUT;
-            while self.is_blind() && Instant::now() < deadline {
-                tokio::time::sleep(RECONNECT_CHECK_INTERVAL).await;
-            }
-            if !self.is_blind() {
-                return Err(Discard::Skip);
-            }
+        if self.was_replaced && was_unreachable && self.began_blind && !self.is_blind() {
+            return Err(Discard::Skip);
         }
         self.reached = Some(started);
         if !self.may_act() {

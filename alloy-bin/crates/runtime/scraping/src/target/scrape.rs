@@ -122,7 +122,7 @@ impl Scrape {
         let (scraper, started) = (&mut self.slot.target.scraper, self.started);
         let is_failing = scraper.is_failing();
         match (&mut scraper.shared, &reply.page) {
-            (Some(shared), Ok(_)) => shared.check_success(started).await?,
+            (Some(shared), Ok(_)) => shared.check_success(started)?,
             (Some(shared), Err(_)) if is_failing => shared.check_repeated_failure(started)?,
             (Some(shared), Err(_)) => shared.check_first_failure(started).await?,
             (None, _) => {}

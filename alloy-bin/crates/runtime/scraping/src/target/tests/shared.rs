@@ -176,7 +176,7 @@ async fn a_member_that_was_cut_off_from_several_makes_up_for_no_slot() {
     })
     .await;
     let living = begin(&world, &shard, world.recorder.clone());
-    until_async("a scrape", [], || !world.targets.scrapes(0).is_empty()).await;
+    until_async("a result", [], || !ups(&world).is_empty()).await;
     let stopped_ms = now_ms();
     living.stop.cancel();
     let last_slot_ms = living
@@ -186,7 +186,7 @@ async fn a_member_that_was_cut_off_from_several_makes_up_for_no_slot() {
         .last_slot_ms
         .expect("the slots count as taken");
     assert!(last_slot_ms > stopped_ms - INTERVAL.as_millis() as i64);
-    assert_eq!(ups(&world), [0.0; 0], "the result waits for the others");
+    assert_eq!(ups(&world)[0], 1.0);
 
     // The previous owner's clock was ahead, so the next one has to know that slot.
     let done_ms = Some(now_ms() + 30_000);
