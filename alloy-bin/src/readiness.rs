@@ -32,6 +32,7 @@ pub(crate) async fn follow(
             }
             ownership.wait_for_discovery(DISCOVERY_PATIENCE).await;
             ownership.activate().await;
+            ownership.wait_while_alone().await;
             state.ready.store(true, Ordering::Relaxed);
             manager.tell("READY=1");
             watchdog.get_or_insert_with(|| spawn(manager.clone().watchdog()));

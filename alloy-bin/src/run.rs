@@ -149,6 +149,9 @@ async fn serve(mut flags: RunFlags, mut more: MoreFlags) -> anyhow::Result<ExitC
     }
     if is_first_start {
         ownership.set_initial_size(initial_size);
+        if !ownership::internal::is_handover_only() {
+            member.set_newcomer();
+        }
     }
     ownership.set_backlog_wait(more.backlog_wait);
     if !more.backlog_copies {

@@ -1,7 +1,7 @@
 //! [`HandoverDriver`]: connects the handovers of a member with its cluster and with the clock.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use tokio::time::sleep_until;
@@ -59,6 +59,12 @@ pub trait Groups: Sync {
     /// Returns false while this member must neither offer nor take keys to balance the load.
     fn may_balance(&self) -> bool {
         true
+    }
+
+    /// Returns the time for which keys with saved states wait if this member becomes active without the members that it expects.
+    #[doc(hidden)]
+    fn patience_alone(&self) -> Duration {
+        MEMBER_TIMEOUT
     }
 
     /// Takes the loads of the members, every 2 s.
@@ -182,8 +188,9 @@ impl<'a, G: Groups> HandoverDriver<'a, G> {
             && next.members().len() == 1
             && self.cluster.is_some_and(Cluster::expects_members)
         {
+            let patience = self.groups.patience_alone();
             for group in self.shared_groups() {
-                group.change(|handover, now| handover.wait_if_alone(now, MEMBER_TIMEOUT));
+                group.change(|handover, now| handover.wait_if_alone(now, patience));
             }
         }
     }

@@ -85,7 +85,7 @@ pub struct ClusterConfig {
     pub timing: Timing,
     /// The members that this node saw before its last stop. They are contacted, too. If none of
     /// them answers, the node waits for [`Timing::isolation_patience`] instead of `join_timeout`
-    /// before it becomes active. Default: no members.
+    /// before it becomes active, unless `join` leads only to itself. Default: no members.
     pub hint: Hint,
     /// The keys that encrypt packets and streams. Default `None`: the traffic is not encrypted, and
     /// one event reports this.
@@ -457,10 +457,16 @@ impl Cluster {
         lease
     }
 
-    /// Returns true if [`ClusterConfig::join`] has led to an address of another node, or has a name that could not be
+    /// Returns true if [`ClusterConfig::join`] leads to an address of another node, or has a name that is not
     /// resolved. A node that is alone although this is true may have started before its cluster.
     pub fn expects_members(&self) -> bool {
         self.counters.has_candidates.load(Ordering::Relaxed)
+    }
+
+    /// Returns true if the last lookup of a name in [`ClusterConfig::join`] has failed.
+    #[doc(hidden)]
+    pub fn has_unresolved_names(&self) -> bool {
+        self.counters.has_unresolved.load(Ordering::Relaxed)
     }
 
     /// Returns the node's counters.

@@ -59,6 +59,8 @@ pub(crate) struct Counters {
     pub(crate) links_to_self: AtomicU64,
     /// True if the places to join contain an address of another node, or a name that could not be resolved yet.
     pub(crate) has_candidates: AtomicBool,
+    /// True if the last lookup of such a name has failed.
+    pub(crate) has_unresolved: AtomicBool,
     /// The newer process that runs under this node's name, once this node has withdrawn.
     pub(crate) namesake: OnceLock<Node>,
     pub(crate) problems: Mutex<Vec<PeerProblem>>,

@@ -87,9 +87,8 @@ pub struct Driver {
     /// for `isolation_patience`.
     hint: Vec<SocketAddr>,
     isolation_patience: Duration,
-    is_looked_up: bool,
-    /// True if a lookup has found another address than that of this node.
-    has_found_another: bool,
+    /// The places to join, except those whose last lookup has found no other address than that of this node.
+    expected: HashSet<String>,
     /// The callers that wait until this node has joined and becomes active.
     waiting: Vec<oneshot::Sender<()>>,
     leaving: Option<Leaving>,
@@ -141,7 +140,7 @@ impl Driver {
             caller: incoming,
             counters: counters.clone(),
         };
-        Driver {
+        let driver = Driver {
             me: config.node.clone(),
             swim,
             transport,
@@ -159,6 +158,7 @@ impl Driver {
             strangers: HashMap::new(),
             peers: HashMap::new(),
             next_link: 0,
+            expected: config.join.iter().cloned().collect(),
             join: config.join.into_iter().zip(places).collect(),
             lookup: Lookup {
                 port: config.node.address.port(),
@@ -177,14 +177,14 @@ impl Driver {
                 .map(|(_, address)| *address)
                 .collect(),
             isolation_patience: config.timing.isolation_patience,
-            is_looked_up: false,
-            has_found_another: false,
             waiting: Vec::new(),
             leaving: None,
             pauses: Pauses::default(),
             checks: Checks::new(Instant::now()),
             has_checks,
-        }
+        };
+        driver.publish_lookups();
+        driver
     }
 
     /// Refuses the nodes of other installations, although their cluster has the same name. Nodes that name no installation

@@ -1,10 +1,11 @@
 //! Keeps a saved [`Hint`] current while members come and go.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
-use crate::timeouts::SAVE_INTERVAL;
+use crate::timeouts::{ABSENCE_TIMEOUT, SAVE_INTERVAL};
 use crate::{Hint, Membership, Phase};
 
 /// The wait after a failed save: the disk may be full or read-only for a while.
@@ -17,7 +18,8 @@ impl Hint {
     /// Calls `save` with a new hint whenever the members have changed, until this node leaves. `self` is the hint that is
     /// saved already. If `save` returns false, it is called again after 5 s.
     ///
-    /// A member that has left is removed after 10 s. A node that is alone keeps its last hint.
+    /// A member that is gone is removed after 10 s. A node that is alone may be cut off, so it keeps its last hint for a
+    /// minute, unless these members have said goodbye.
     pub async fn follow<F>(self, membership: &dyn Membership, mut save: impl FnMut(Hint) -> F)
     where
         F: Future<Output = bool>,
@@ -25,10 +27,20 @@ impl Hint {
         let mut saved = self;
         let mut view = membership.view();
         let mut is_delayed = false;
+        let mut leavers = BTreeSet::new();
         while view
             .member(membership.me())
             .is_some_and(|me| me.phase != Phase::Leaving)
         {
+            leavers.retain(|name| {
+                view.member(name).is_none()
+                    && saved.members().iter().any(|(known, _)| known == name)
+            });
+            let leaving = view
+                .members()
+                .iter()
+                .filter(|member| member.phase == Phase::Leaving);
+            leavers.extend(leaving.map(|member| member.node.name.clone()));
             let hint = Hint::of(&view, membership.me());
             let has_only_left = hint != saved
                 && hint
@@ -36,17 +48,21 @@ impl Hint {
                     .iter()
                     .all(|member| saved.members().contains(member));
             if has_only_left && !std::mem::replace(&mut is_delayed, true) {
+                let may_be_cut_off =
+                    hint.members().is_empty() && leavers.len() < saved.members().len();
+                let delay = if may_be_cut_off {
+                    ABSENCE_TIMEOUT
+                } else {
+                    DEPARTURE_DELAY
+                };
                 // A member that joins meanwhile is saved at once.
-                if let Ok(changed) =
-                    timeout(DEPARTURE_DELAY, membership.changed(view.epoch())).await
-                {
+                if let Ok(changed) = timeout(delay, membership.changed(view.epoch())).await {
                     (view, is_delayed) = (changed, false);
                 }
                 continue;
             }
             is_delayed = false;
-            // A node that is alone keeps the old list, because all others may be back before this node is.
-            if hint != saved && !hint.members().is_empty() {
+            if hint != saved {
                 if !save(hint.clone()).await {
                     sleep(FAILED_WAIT).await;
                     view = membership.view();

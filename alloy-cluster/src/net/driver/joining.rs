@@ -3,7 +3,7 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use super::Driver;
@@ -42,7 +42,6 @@ impl Driver {
         if !self.lookups.is_empty() {
             return;
         }
-        self.is_looked_up = true;
         self.checks.candidates.clear();
         if !self.swim.is_joined() && !self.hint.is_empty() {
             self.swim.handle_join(Instant::now(), &self.hint);
@@ -61,17 +60,16 @@ impl Driver {
             Ok(addresses) => {
                 self.unresolved.remove(&address);
                 let mine = self.swim.view().address(&self.receiver.me);
-                self.has_found_another |= found_another(&addresses, mine);
-                // The name of a first pod can be unknown for a moment, and then lead only to that pod.
-                let has_candidates = self.has_found_another || !self.unresolved.is_empty();
-                self.counters
-                    .has_candidates
-                    .store(has_candidates, Ordering::Relaxed);
+                if addresses.iter().all(|found| Some(*found) == mine) {
+                    self.expected.remove(&address);
+                } else {
+                    self.expected.insert(address);
+                }
                 self.checks.candidates.extend(&addresses);
                 self.swim.handle_join(Instant::now(), &addresses);
             }
             Err(error) => {
-                self.counters.has_candidates.store(true, Ordering::Relaxed);
+                self.expected.insert(address.clone());
                 if self.unresolved.insert(address.clone()) {
                     self.tell(ClusterEvent::JoinFailed {
                         address,
@@ -80,11 +78,25 @@ impl Driver {
                 }
             }
         }
+        self.publish_lookups();
+    }
+
+    pub(super) fn publish_lookups(&self) {
+        let set = |flag: &AtomicBool, is_so| flag.store(is_so, Ordering::Relaxed);
+        set(&self.counters.has_candidates, !self.expected.is_empty());
+        set(&self.counters.has_unresolved, !self.unresolved.is_empty());
+    }
+
+    /// Makes this node wait for the members that it is told to join as long as for those of a hint.
+    #[doc(hidden)]
+    pub fn wait_as_if_isolated(&mut self) {
+        self.join_timeout = self.isolation_patience;
     }
 
     /// Returns how long this node waits for other members before it continues without them.
     pub(super) fn patience(&self) -> Duration {
-        if self.hint.is_empty() {
+        let finds_only_itself = !self.join.is_empty() && self.expected.is_empty();
+        if self.hint.is_empty() || finds_only_itself {
             self.join_timeout
         } else {
             self.join_timeout.max(self.isolation_patience)
@@ -95,10 +107,7 @@ impl Driver {
     /// members.
     pub(super) fn activate(&mut self) {
         let is_late = self.started.elapsed() >= self.patience();
-        let has_candidates = self.counters.has_candidates.load(Ordering::Relaxed);
-        let has_nobody_to_wait_for = self.hint.is_empty()
-            && (self.join.is_empty()
-                || (self.is_looked_up && self.lookups.is_empty() && !has_candidates));
+        let has_nobody_to_wait_for = self.hint.is_empty() && self.expected.is_empty();
         let is_ready = self.swim.is_joined() || is_late || has_nobody_to_wait_for;
         if self.waiting.is_empty() || !is_ready {
             return;
@@ -115,8 +124,4 @@ impl Driver {
             let _gone = done.send(());
         }
     }
-}
-
-fn found_another(addresses: &[SocketAddr], mine: Option<SocketAddr>) -> bool {
-    addresses.iter().any(|address| Some(*address) != mine)
 }

@@ -58,13 +58,13 @@ impl Links {
 
 /// The node's task.
 pub struct MemberTask {
-    ownership: Ownership,
+    pub(super) ownership: Ownership,
     pub(super) network: Option<Network>,
 }
 
 /// The network parts of a node in a cluster with more than one member.
 pub(super) struct Network {
-    driver: Driver,
+    pub(super) driver: Driver,
     thread: OwnThread,
     cluster: Cluster,
     pub(super) keys: Keys,
@@ -145,6 +145,7 @@ pub async fn start(
         cluster: cluster.clone(),
         hint,
         started: Instant::now(),
+        is_newcomer: false.into(),
         wanted: flags.wait_for_size,
         patience: Some(flags.wait_timeout).filter(|time| !time.is_zero()),
     };

@@ -7,6 +7,7 @@
 //! | `shard.rs` | `Shard`: the keys of one component, with those to start and to stop |
 //! | `capability.rs` | a member whose logs refuse data, and keys that their owners do not know |
 //! | `readiness.rs` | a member waits for its discovery before it takes its share |
+//! | `alone.rs` | a member that expects others and hears none |
 //! | `founding.rs` | the members of a new cluster take their shares together |
 //! | `liveness.rs` | tells a busy agent from a stuck one |
 //! | `insight.rs` | the members, the owner of each key, and the reasons, for the API and the user interface |
@@ -33,6 +34,7 @@
 //! Invariant: no other crate of the agent uses `alloy_cluster`.
 #![forbid(unsafe_code)]
 
+mod alone;
 mod backlogs;
 mod capability;
 mod cluster;

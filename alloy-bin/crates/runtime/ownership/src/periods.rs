@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
+use super::alone::waits_for_contact;
 use super::intents::fence::{self, Waiting, put};
 use super::intents::{Intents, Lineage, Verdict};
 use super::service::{Ownership, Sharing};
@@ -118,7 +119,7 @@ impl Keeper {
 
     pub(super) fn waits_for_contact(&self) -> bool {
         let lease = self.core.lease();
-        lease.is_some_and(|lease| fence::waits_for_contact(&lease, Instant::now()))
+        lease.is_some_and(|lease| waits_for_contact(&lease, Instant::now()))
     }
 }
 

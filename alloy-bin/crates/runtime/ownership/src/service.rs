@@ -107,6 +107,8 @@ pub(super) struct Peers {
     pub(super) hint: Hint,
     /// The time of that start.
     pub(super) started: Instant,
+    /// True if the volume was new then.
+    pub(super) is_newcomer: AtomicBool,
     /// The number of members that must exist before this node takes its share.
     pub(super) wanted: usize,
     /// The longest time to wait for them, if a flag sets it.
@@ -623,6 +625,10 @@ impl Groups for Driven<'_> {
 
     fn may_balance(&self) -> bool {
         self.0.may_balance()
+    }
+
+    fn patience_alone(&self) -> Duration {
+        self.0.patience_alone()
     }
 
     fn note_loads(&self, loads: Vec<MemberLoad>) {

@@ -8,6 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::*;
 
+mod alone;
 mod founding;
 mod logs;
 mod pauses;
@@ -467,6 +468,11 @@ async fn who_was_there_is_written_down_for_the_next_start() {
         known().members() == [("other".into(), address)]
     })
     .await;
+    // The list is looked at again a second after it was written.
+    other.hand_over(PATIENCE).await;
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    other.leave().await;
+    pauses::eventually("a goodbye is written", || known().members().is_empty()).await;
     stop.cancel();
 }
 

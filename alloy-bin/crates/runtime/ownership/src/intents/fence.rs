@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use alloy_cluster::{Contact, Handover, HandoverOptions, Lease, Trust};
+use alloy_cluster::{Handover, HandoverOptions, Lease, Trust};
 
 use super::{Intents, Verdict};
-use alloy_cluster::timeouts::ABSENCE_TIMEOUT;
+use crate::alone::waits_for_contact;
 use alloy_formats::telemetry::Origin as Lines;
 
 /// The interval between two messages to a successor. A new announcement waits at most this long.
@@ -55,12 +55,6 @@ pub(crate) fn handover_options() -> HandoverOptions {
         trust: Trust::Members,
         ..HandoverOptions::default()
     }
-}
-
-/// Returns true if this node has recently lost the contact with several members at once. A single member that is
-/// silent has more likely died.
-pub(crate) fn waits_for_contact(lease: &Lease, now: Instant) -> bool {
-    matches!(lease.contact(now), Contact::CutOff { since, is_from_several: true } if now < since + ABSENCE_TIMEOUT)
 }
 
 /// Updates the state of a key for its replication to the successor.
