@@ -162,6 +162,9 @@ async fn serve(mut flags: RunFlags, mut more: MoreFlags) -> anyhow::Result<ExitC
         ownership.stop_balancing();
     }
     ownership.set_storage_probe(crate::outbox::logs_have_room);
+    if ownership.has_cluster() {
+        alloy_system::internal::storage_watch::start(flags.storage.clone());
+    }
 
     // 3. Create the components, and the server that shows them.
     let host = Host {

@@ -17,8 +17,8 @@ use crate::promise::seeds::Simulation;
 use crate::promise::times::{DETECTION_MS, LAST_MS};
 use crate::{Agents, judge, simulate};
 
-/// The time after which a member whose work pauses counts as stalled.
-const STUCK_MS: Ms = 20_000;
+/// The time after which a member whose disk hangs counts as stalled.
+const STUCK_MS: Ms = 11_000;
 const DEATHS: [Kind; 2] = [Kind::Kill, Kind::LostDisk];
 
 pub(crate) struct OrdinaryDays;

@@ -375,6 +375,12 @@ impl Handover {
         self.placer.ability() != Ability::Able
     }
 
+    /// Returns true if another member has keys of this group, and no failure.
+    #[doc(hidden)]
+    pub fn is_another_able(&self) -> bool {
+        self.placer.key_sets().is_another_able()
+    }
+
     /// Returns true if the keys of a member go to others, because it cannot work.
     #[doc(hidden)]
     pub fn is_unable(&self, name: &NodeName) -> bool {

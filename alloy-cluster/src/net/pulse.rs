@@ -8,6 +8,9 @@ use std::time::{Duration, Instant};
 pub struct Pulse {
     stall_min: Duration,
     stuck_after: Duration,
+    /// Tells whether the work is stuck although it beats. The driver's thread calls it, so it must not wait.
+    #[doc(hidden)]
+    pub is_blocked: fn() -> bool,
     beats: Arc<Mutex<Beats>>,
 }
 
@@ -25,6 +28,7 @@ impl Pulse {
         Pulse {
             stall_min,
             stuck_after,
+            is_blocked: || false,
             beats: Arc::default(),
         }
     }
@@ -47,7 +51,7 @@ impl Pulse {
 
     /// Returns true if the work has paused for so long that other members have to take it over.
     pub fn is_stuck(&self, now: Instant) -> bool {
-        self.beats().pause(now) >= self.stuck_after
+        self.beats().pause(now) >= self.stuck_after || (self.is_blocked)()
     }
 
     pub(crate) fn last_beat(&self) -> Option<Instant> {

@@ -1,4 +1,4 @@
-//! Members that cannot do their share: the probe that brings the keys back after the logs have refused data, and the
+//! Members that cannot do their share: the probe that moves the keys while the storage or the delivery fails, and the
 //! keys on which their owners do not work, for metrics and `alloy doctor`.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,6 +10,7 @@ use super::internal::placement::PLACEMENT;
 use super::service::{Ownership, Sharing};
 use alloy_cluster::timeouts::HEALTH_INTERVAL;
 use alloy_formats::telemetry::Page;
+use alloy_system::internal::storage_watch;
 
 /// The number of keys that a fault names.
 const EXAMPLES_MAX: usize = 5;
@@ -116,22 +117,26 @@ impl Ownership {
 
     /// Tells the components whether this member stores and delivers in time, and whether the logs take data again after a
     /// refusal. A member that has given its keys away writes nothing, so it would not notice. This never returns.
+    ///
+    /// If a hanging call blocks the handover, too, the member is stuck and silent, and the others go on as after its death.
     pub(super) async fn probe_storage(&self) {
         loop {
             tokio::time::sleep(HEALTH_INTERVAL).await;
+            let is_broken = storage_watch::look();
             let failing = self.failing_sinks();
-            for core in self
-                .groups()
-                .iter()
-                .filter(|core| core.sharing == Sharing::Clustered)
-            {
-                let is_unable = !core
-                    .lock()
-                    .receivers
-                    .as_ref()
-                    .unwrap_or(&failing)
-                    .is_disjoint(&failing);
-                if is_unable || core.lock().handover.is_failing() {
+            let (mut is_another_able, mut has_work) = (false, self.has_backlog());
+            for core in self.groups() {
+                if core.sharing == Sharing::Alone {
+                    continue;
+                }
+                let inner = core.lock();
+                let receivers = inner.receivers.as_ref().unwrap_or(&failing);
+                let is_unable = is_broken || !receivers.is_disjoint(&failing);
+                let is_failing = inner.handover.is_failing();
+                is_another_able |= inner.handover.is_another_able();
+                has_work |= !inner.handover.is_drained();
+                drop(inner);
+                if is_unable || is_failing {
                     core.change(if !is_unable && self.has_storage_room() {
                         Handover::report_success
                     } else {
@@ -139,6 +144,10 @@ impl Ownership {
                     });
                 }
             }
+            // A member that stops needs its membership to say goodbye.
+            storage_watch::set_replaceable(
+                is_another_able && has_work && self.leave_deadline().is_none(),
+            );
         }
     }
 }

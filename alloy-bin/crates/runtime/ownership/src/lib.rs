@@ -5,7 +5,7 @@
 //! | --- | --- |
 //! | `service.rs` | `Ownership`: this agent's part in the cluster; runs the library's `HandoverDriver` for the shards |
 //! | `shard.rs` | `Shard`: the keys of one component, with those to start and to stop |
-//! | `capability.rs` | a member whose logs refuse data, and keys that their owners do not know |
+//! | `capability.rs` | a member whose storage does not work, and keys that their owners do not know |
 //! | `readiness.rs` | a member waits for its discovery before it takes its share |
 //! | `alone.rs` | a member that expects others and hears none |
 //! | `founding.rs` | the members of a new cluster take their shares together |

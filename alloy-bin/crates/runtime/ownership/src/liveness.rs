@@ -4,6 +4,7 @@
 use std::time::{Duration, Instant};
 
 use alloy_cluster::Pulse;
+use alloy_system::internal::storage_watch;
 
 use super::flags::ClusterFlags;
 use super::service::Ownership;
@@ -21,7 +22,9 @@ pub(super) fn pulse(flags: &ClusterFlags) -> Pulse {
     } else {
         TELL_AFTER
     };
-    Pulse::new(stall_min, STUCK_AFTER)
+    let mut pulse = Pulse::new(stall_min, STUCK_AFTER);
+    pulse.is_blocked = storage_watch::is_in_the_way;
+    pulse
 }
 
 /// Beats for as long as the calling task gets its turns.

@@ -61,6 +61,7 @@ use crate::scrape_loop::{Run, ScrapeLoop};
 use crate::slots::Slots;
 use crate::target::Setup;
 use crate::{Before, Ended, Fetcher, ScrapeMetrics, Series, Settings, SlotFile, Spec};
+use alloy_component::internal::long_work;
 use alloy_component::{Account, Context, Fanout, Removal};
 use alloy_formats::telemetry::{Page, SampleBatch, write_metrics};
 use alloy_http::HttpClient;
@@ -515,7 +516,8 @@ impl Scraper {
         {
             copies.withdraw(key);
         }
-        if let Err(error) = self.slots.forget(key) {
+        // Targets also stop because the disk hangs.
+        if let Err(error) = long_work(|| self.slots.forget(key)) {
             tracing::debug!(component_id = &*self.id, %error, "cannot forget a slot");
         }
     }

@@ -23,6 +23,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard};
 
+use alloy_system::internal::storage_watch::checked;
 use alloy_system::storage;
 
 const ENTRY_BYTES: usize = 24;
@@ -130,7 +131,9 @@ impl SlotFile {
     fn write(&self, places: &Places, range: RangeInclusive<usize>) -> io::Result<()> {
         let offset = (range.start() * ENTRY_BYTES) as u64;
         let bytes = places.entries[range].as_flattened();
-        self.file.write_all_at(bytes, offset)
+        checked("the slots of scrapes", || {
+            self.file.write_all_at(bytes, offset)
+        })
     }
 
     fn places(&self) -> MutexGuard<'_, Places> {

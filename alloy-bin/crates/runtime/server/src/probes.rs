@@ -14,6 +14,7 @@ use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::routes::State;
+use alloy_system::internal::storage_watch;
 use alloy_system::{Account, inherit, spawn_blocking};
 
 pub(super) const READY: &str = "/-/ready";
@@ -67,11 +68,13 @@ pub(super) async fn ready(Extract(state): Extract<Arc<State>>) -> Response {
 }
 
 pub(super) async fn healthy(Extract(state): Extract<Arc<State>>) -> Response {
-    if state.ownership.is_stuck() {
+    let storage = storage_watch::fault();
+    if storage.is_none() && state.ownership.is_stuck() {
         let text = "Alloy is not healthy: its work is stuck.\n";
         return (StatusCode::INTERNAL_SERVER_ERROR, text).into_response();
     }
-    let unhealthy = state.components.unhealthy();
+    let mut unhealthy = state.components.unhealthy();
+    unhealthy.extend(storage.map(|fault| ("the storage does not work".to_owned(), fault)));
     if unhealthy.is_empty() {
         return (StatusCode::OK, "All Alloy components are healthy.\n").into_response();
     }

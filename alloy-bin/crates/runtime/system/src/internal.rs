@@ -2,6 +2,7 @@
 
 mod counts;
 mod own_thread;
+pub mod storage_watch;
 
 use std::pin::Pin;
 use std::sync::atomic::Ordering;

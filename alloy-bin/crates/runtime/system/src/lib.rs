@@ -11,7 +11,7 @@
 //! | `open_files.rs` | the limit of open files |
 //! | `storage.rs` | the folder of `--storage.path`, and the atomic replacement of files |
 //! | `tasks.rs` | the start and the supervision of tasks |
-//! | `internal.rs` | items for the agent's other crates; `internal/counts.rs` has the counts of an account beside its balance |
+//! | `internal.rs` | items for the agent's other crates; `internal/counts.rs` has the counts of an account beside its balance, and `internal/storage_watch.rs` finds calls to the volume that hang or fail |
 #![forbid(unsafe_code)]
 
 mod account;

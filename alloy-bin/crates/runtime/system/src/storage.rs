@@ -26,7 +26,7 @@ use rustix::io::Errno;
 use rustix::process::{geteuid, umask};
 
 const LOCK: &str = ".lock";
-const PROBE: &str = ".writable";
+pub(crate) const PROBE: &str = ".writable";
 /// Reserved space. A start on a full volume frees it for the files that it has to create, such as
 /// the log of a new endpoint: only a running agent can deliver data and thereby free more space.
 const RESERVE: &str = ".reserve";
@@ -306,7 +306,7 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 }
 
 /// True if the disk is full, or the agent's quota is used up.
-fn is_full(error: &io::Error) -> bool {
+pub(crate) fn is_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded

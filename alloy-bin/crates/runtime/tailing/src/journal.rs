@@ -30,6 +30,7 @@ use bytes::Buf;
 use twox_hash::XxHash64;
 
 use super::Position;
+use alloy_system::internal::storage_watch::checked;
 use alloy_system::storage;
 
 /// The name of the file in the component's folder.
@@ -248,7 +249,8 @@ impl Inner {
         }
         let at = (u64::from(slot.index) + 1) * SLOT_BYTES as u64
             + u64::from(slot.half) * HALF_BYTES as u64;
-        self.file.write_all_at(&encode(self.sequence, &noted), at)?;
+        let entry = encode(self.sequence, &noted);
+        checked("positions", || self.file.write_all_at(&entry, at))?;
         // The state changes only after the write: a write that failed is repeated into the same
         // half, and the other half stays valid.
         self.sequence += 1;

@@ -29,7 +29,7 @@ use super::account::WalAccount;
 use super::bases::{self, Bases};
 use super::budget;
 use super::copies::Copies;
-use super::flusher::Flusher;
+use super::flusher::{Flusher, WAL};
 use crate::metrics::{EndpointMetrics, RequestSeconds};
 use crate::settings::options::WithPoints;
 use crate::{LogLimits, LogState, Options};
@@ -37,6 +37,7 @@ use alloy_formats::telemetry::{Page, write_metrics};
 use alloy_ownership::internal::delivery::OpenLog;
 use alloy_ownership::internal::timeouts::RETRY_INTERVAL;
 use alloy_system::Account;
+use alloy_system::internal::storage_watch::{checked, timed};
 
 /// The name of the consumer that stands for the endpoint.
 pub(crate) const CONSUMER: &str = "endpoint";
@@ -357,7 +358,8 @@ impl EndpointLog {
         let wal = self.wal.clone();
         let flusher = self.flusher.clone();
         *note = Some(tokio::task::spawn_blocking(move || {
-            if let Err(error) = wal.note_cursors() {
+            let note = || wal.note_cursors().map_err(std::io::Error::other);
+            if let Err(error) = checked("a cursor", note) {
                 // The only cost is a request that is sent again after a kill. Problems of the disk are
                 // reported by the thread that writes.
                 tracing::debug!(endpoint = flusher.endpoint(), %error, "cannot note what is delivered");
@@ -471,7 +473,8 @@ impl EndpointLog {
             Some(result) => result,
             None => {
                 let wal = self.wal.clone();
-                let read = tokio::task::spawn_blocking(move || wal.read(position, limit));
+                let read =
+                    tokio::task::spawn_blocking(move || timed(WAL, || wal.read(position, limit)));
                 read.await
                     .unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
             }

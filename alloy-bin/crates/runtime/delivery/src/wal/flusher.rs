@@ -17,6 +17,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::endpoint_log::now_ms;
 use alloy_ownership::internal::timeouts::{IDLE_INTERVAL, RETRY_INTERVAL};
+use alloy_system::internal::storage_watch::{note_failure, timed};
+
+/// The name of the log in reports about the volume.
+pub(crate) const WAL: &str = "the WAL";
 
 /// The longest time that staged records wait for a disk that cannot be written. A shorter outage
 /// has no effect.
@@ -128,7 +132,7 @@ impl Flusher {
                 && seen.durable < seen.written
                 && (stop || synced.elapsed() >= self.sync_interval)
             {
-                done = log.sync().map(|watermarks| seen = watermarks);
+                done = timed(WAL, || log.sync()).map(|watermarks| seen = watermarks);
                 synced = Instant::now();
             }
             if stop || done.is_err() || failing.is_some() || tidied.elapsed() >= IDLE_INTERVAL {
@@ -178,6 +182,10 @@ impl Flusher {
 
     /// Remembers that a problem begins or ends, and logs each change once.
     fn note(&self, done: alloy_wal::Result<()>) {
+        // Other errors can concern only this log, and end when it can be written again.
+        if done.as_ref().is_err_and(alloy_wal::Error::is_full) {
+            note_failure(WAL, &std::io::ErrorKind::StorageFull.into());
+        }
         let now = done.err().map(|error| match &error {
             // The outer error only says that the log has failed; the first error gives the reason.
             alloy_wal::Error::Failed(first) => format!("{error}: {first}"),
@@ -209,7 +217,7 @@ impl Flusher {
 fn write(log: &Log) -> alloy_wal::Result<()> {
     let seen = log.watermarks();
     if seen.staged > seen.written {
-        log.write().map(drop)
+        timed(WAL, || log.write()).map(drop)
     } else {
         Ok(())
     }
@@ -224,13 +232,13 @@ fn write(log: &Log) -> alloy_wal::Result<()> {
 /// The next segment is prepared when the last one is half full. Until then a delivered segment usually
 /// takes its place, and no new file is needed.
 fn tidy(log: &Log, is_well: bool, written_before: Position) -> alloy_wal::Result<()> {
-    log.release(now_ms())?;
+    timed(WAL, || log.release(now_ms()))?;
     write(log)?;
     let is_well = is_well || log.watermarks().written > written_before;
     if is_well && log.segment_room() > log.options().segment_bytes / 2 {
         return Ok(());
     }
-    log.prepare_with(Fill::Reserve).or_else(|error| {
+    timed(WAL, || log.prepare_with(Fill::Reserve)).or_else(|error| {
         if is_well && error.is_full() {
             Ok(())
         } else {

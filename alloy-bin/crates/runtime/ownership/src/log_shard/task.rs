@@ -18,6 +18,7 @@ use super::saved_states::{Record, SavedStates};
 use super::{LOOKUPS, OwnPositions, Targets, lock};
 use crate::{Ownership, Shard, Turn};
 use alloy_cluster::timeouts::{DISK_TIMEOUT, SAVE_INTERVAL};
+use alloy_system::internal::storage_watch::checked;
 use alloy_system::{finished, join, storage};
 
 /// The version of the protocol from which on members answer lookups.
@@ -276,10 +277,10 @@ impl Task {
             return;
         }
         self.write = Some(spawn_blocking(move || {
-            let result = match all {
+            let result = checked("positions", || match all {
                 Some(all) => file.replace(all.iter().map(Record::to_saved)),
                 None => file.append(changed.iter().map(Record::to_saved)),
-            };
+            });
             (file, changed, result)
         }));
     }
@@ -315,7 +316,7 @@ impl Task {
         // After a failed sync, a power loss costs the latest states of this member. The second member has them too.
         self.sync = file
             .handle()
-            .map(|file| spawn_blocking(move || _ = file.sync_data()));
+            .map(|file| spawn_blocking(move || _ = checked("positions", || file.sync_data())));
     }
 
     async fn save_last(&mut self) {

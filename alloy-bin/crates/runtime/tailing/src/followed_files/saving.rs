@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use super::{Base, Driver};
 use crate::predecessors::mark_replaced;
+use alloy_component::internal::long_work;
+use alloy_system::internal::storage_watch::checked;
 use alloy_system::{finished, join, now_s};
 
 /// The maximum time for which the last save waits until the receivers have made all lines durable.
@@ -31,7 +33,7 @@ impl Driver {
                 // receivers' logs.
                 fanout.durable().await;
                 let save = move || {
-                    snapshot.save(&folder)?;
+                    checked("positions", || snapshot.save(&folder))?;
                     replaced.iter().for_each(|folder| mark_replaced(folder));
                     Ok(snapshot.obsolete(now_s()))
                 };
@@ -49,11 +51,11 @@ impl Driver {
                 self.save_error = None;
                 let (followed, left) = (&self.followed, &self.left);
                 let is_saved = |key: &u64| !followed.contains_key(key) && !left.contains(key);
-                let saved = std::mem::take(&mut self.saving)
-                    .into_iter()
-                    .filter(is_saved);
-                if let Some(journal) = &self.journal {
-                    journal.release(saved);
+                let saved = std::mem::take(&mut self.saving).into_iter();
+                let saved: Vec<u64> = saved.filter(is_saved).collect();
+                if let Some(journal) = self.journal.as_ref().filter(|_| !saved.is_empty()) {
+                    // A write that hangs holds the journal's lock.
+                    long_work(|| journal.release(saved));
                 }
             }
             Err(error) => {
