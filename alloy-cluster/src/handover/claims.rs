@@ -135,7 +135,7 @@ impl Handover {
                 let must_stop = if is_mine {
                     entry.is_in_doubt
                 } else {
-                    self.placer.key_sets().is_deleted(key)
+                    self.placer.key_sets.is_deleted(key)
                 };
                 if !entry.wanted || phase == Phase::Joining || is_last || must_stop {
                     self.table.stop(now, key, None);

@@ -50,6 +50,8 @@ pub(super) struct KeySets {
     /// The keys that most members have dropped. This node does not stand in for them.
     deleted: BTreeSet<Key>,
     skew: Option<Duration>,
+    /// True while this node cannot learn that keys are deleted.
+    pub(super) is_outdated: bool,
     round_at: Option<Instant>,
     /// The index of the member with which the next round begins.
     next: usize,
@@ -409,6 +411,9 @@ impl KeySets {
                 Some(_) if peer.has_keys() => dropping += 1,
                 Some(_) => empty += 1,
             }
+        }
+        if self.is_outdated && dropping + empty > 0 {
+            return true;
         }
         if self.is_deleted(key) {
             // Members that restart forget that they have dropped the key.

@@ -195,6 +195,12 @@ impl Handover {
         self.placer.set_skew(skew);
     }
 
+    /// Sets whether this node's discovery fails. It then does not stand in for a member that has dropped a key.
+    #[doc(hidden)]
+    pub fn set_outdated(&mut self, is_outdated: bool) {
+        self.placer.key_sets.is_outdated = is_outdated;
+    }
+
     /// Sets the current view of the cluster.
     pub fn set_view(&mut self, now: Instant, view: Arc<View>) {
         let change = self.members.set_view(now, &view);
@@ -378,7 +384,7 @@ impl Handover {
     /// Returns true if another member has keys of this group, and no failure.
     #[doc(hidden)]
     pub fn is_another_able(&self) -> bool {
-        self.placer.key_sets().is_another_able()
+        self.placer.key_sets.is_another_able()
     }
 
     /// Returns true if the keys of a member go to others, because it cannot work.
@@ -561,7 +567,7 @@ impl Handover {
             }
             Message::Summary(summary) => self.handle_summary(now, from, summary),
             Message::Buckets { digest, sums } => {
-                let reply = self.placer.key_sets().reply(digest, &sums, &self.table);
+                let reply = self.placer.key_sets.reply(digest, &sums, &self.table);
                 self.outbox.first(from, reply);
             }
             Message::Keys(reply) => {
@@ -573,7 +579,7 @@ impl Handover {
 
     fn handle_summary(&mut self, now: Instant, from: &NodeName, summary: Summary) {
         self.placer.answer_summary(from, summary, &mut self.outbox);
-        if self.placer.key_sets().is_new(from) {
+        if self.placer.key_sets.is_new(from) {
             self.meet(from);
         }
         if summary.digest == 0 {
@@ -651,7 +657,7 @@ impl Handover {
             self.table.deadline(),
             self.restart.deadline(),
             self.members.recovered_at(),
-            self.placer.key_sets().deadline(),
+            self.placer.key_sets.deadline(),
         ];
         deadlines
             .into_iter()

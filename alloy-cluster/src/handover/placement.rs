@@ -80,7 +80,7 @@ pub(super) struct Placer {
     view: Arc<View>,
     sharder: Arc<dyn Sharder>,
     overrides: Overrides,
-    key_sets: KeySets,
+    pub(super) key_sets: KeySets,
     ability: Ability,
     failures: Failures,
     /// True if all members that own keys skip members with obstacles.
@@ -117,10 +117,6 @@ impl Placer {
 
     pub(super) fn overrides(&self) -> &Overrides {
         &self.overrides
-    }
-
-    pub(super) fn key_sets(&self) -> &KeySets {
-        &self.key_sets
     }
 
     pub(super) fn ability(&self) -> Ability {

@@ -124,6 +124,32 @@ fn keys_that_one_member_drops_are_taken_over_after_the_skew() {
 }
 
 #[test]
+fn a_member_whose_discovery_fails_stands_in_for_no_dropped_key() {
+    for (seed, kept) in SEEDS.zip([0..0, 0..KEYS / 2]) {
+        let mut network = cluster(NetworkOptions::healthy(seed));
+        let since = network.started().len();
+        for name in ["node-0", "node-2"] {
+            network.with_handover(name, |handover, _| handover.set_outdated(true));
+        }
+        let own = keys_of(&network, "node-0");
+        set_keys(&mut network, "node-1", kept);
+        network.run_for(seconds(100), check_single);
+        assert_eq!(network.started().len(), since);
+        assert_eq!(keys_of(&network, "node-0"), own);
+
+        for name in ["node-0", "node-2"] {
+            network.with_handover(name, |handover, _| handover.set_outdated(false));
+        }
+        network.run_for(seconds(10), check_single);
+        assert_eq!(
+            network.actors().len(),
+            KEYS as usize,
+            "their lists were right"
+        );
+    }
+}
+
+#[test]
 fn one_outdated_member_does_not_revive_deleted_keys() {
     for seed in SEEDS {
         let mut network = cluster(NetworkOptions::healthy(seed));

@@ -6,25 +6,30 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::node::{Node, Role};
-use alloy_component::Changes;
+use alloy_component::{Changes, Health};
 use alloy_ownership::Ownership;
 
 /// The interval of the reports while a discovery has not answered. An empty answer changes no exports, so it does not
 /// wake the graph.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Tells the cluster which discovery the member waits for, and how fast each clustered component learns of changes.
+/// Tells the cluster which discovery the member waits for, and whether and how fast each clustered component learns of changes.
 /// Returns true if the member waits for some.
 pub(super) fn report(nodes: &[Node], changes: &Changes, ownership: &Ownership) -> bool {
     ownership.set_receivers(&|id| needed_by(nodes, id));
     let clustered = ownership.clustered_components();
     // Each node comes after those that it needs.
     let mut intervals: Vec<Duration> = Vec::with_capacity(nodes.len());
+    let mut outdated: Vec<bool> = Vec::with_capacity(nodes.len());
     for node in nodes {
-        let own = match &node.role {
-            Role::Component(live) => live.context.health.refresh_interval(),
-            _ => Duration::ZERO,
+        let health = match &node.role {
+            Role::Component(live) => Some(&live.context.health),
+            _ => None,
         };
+        let own = health.map_or(Duration::ZERO, Health::refresh_interval);
+        // Only a discovery has an interval.
+        let is_failing = !own.is_zero() && health.and_then(Health::trouble).is_some();
+        let is_outdated = is_failing || node.needs.iter().any(|(_, need)| outdated[*need]);
         let interval = node
             .needs
             .iter()
@@ -32,8 +37,10 @@ pub(super) fn report(nodes: &[Node], changes: &Changes, ownership: &Ownership) -
             .fold(own, Duration::max);
         if clustered.contains(&node.id) {
             ownership.set_refresh_interval(&node.id, interval);
+            ownership.set_outdated(&node.id, is_outdated);
         }
         intervals.push(interval);
+        outdated.push(is_outdated);
     }
     let mut is_needed = vec![false; nodes.len()];
     let mut awaited = Vec::new();

@@ -123,4 +123,12 @@ impl Ownership {
             core.lock().handover.set_skew(interval);
         }
     }
+
+    /// Sets whether the discovery of a component fails, so that it may still list targets that are deleted.
+    #[doc(hidden)]
+    pub fn set_outdated(&self, component: &str, is_outdated: bool) {
+        if let Some(core) = self.shards().get(component) {
+            core.lock().handover.set_outdated(is_outdated);
+        }
+    }
 }
