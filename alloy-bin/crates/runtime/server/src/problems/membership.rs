@@ -10,8 +10,8 @@ use alloy_ownership::{Change, KeyFault, KeyFaultKind, Ownership, Standing};
 use alloy_system::Severity::{self, Error, Notice, Warning};
 
 /// The time after which a member that is down is no longer listed. On Kubernetes, a pod that is
-/// replaced may come back under another name.
-const DOWN_MEMBER_SHOWN: SignedDuration = SignedDuration::from_hours(1);
+/// replaced may come back under another name. Data that the member has left behind is a problem of its own.
+const DOWN_MEMBER_SHOWN: SignedDuration = SignedDuration::from_mins(5);
 
 /// Returns the problems that follow from this member's view of the cluster.
 pub(super) fn list(ownership: &Ownership) -> Vec<Problem> {
@@ -222,7 +222,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_is_down_until_it_returns_or_for_an_hour() {
+    fn a_member_is_down_until_it_returns_or_for_five_minutes() {
         let change = |time: &str, member: &str, what| Change {
             time: time.to_owned(),
             level: "warn",
@@ -231,12 +231,12 @@ mod tests {
             detail: String::new(),
         };
         let changes = [
-            change("2026-01-01T10:00:00.000Z", "a", Change::MEMBER_DOWN),
+            change("2026-01-01T11:29:00.000Z", "a", Change::MEMBER_DOWN),
             change("2026-01-01T11:30:00.000Z", "b", Change::MEMBER_DOWN),
             change("2026-01-01T11:31:00.000Z", "c", Change::MEMBER_DOWN),
             change("2026-01-01T11:32:00.000Z", "c", "a member is up"),
         ];
-        let down = members_down(&changes, "2026-01-01T12:00:00Z".parse().unwrap());
+        let down = members_down(&changes, "2026-01-01T11:34:30Z".parse().unwrap());
         assert_eq!(down.keys().collect::<Vec<_>>(), [&"b"]);
     }
 }
