@@ -51,6 +51,9 @@ pub struct Balancer {
     started: Instant,
     load: Load,
     is_paused: bool,
+    /// True if this member gives keys away although it is paused, if it is far above its share.
+    #[doc(hidden)]
+    pub may_shed: bool,
     /// The last change of the active members, and the first one of those that have followed each other closely.
     changed_at: Instant,
     first_changed_at: Instant,
@@ -96,6 +99,7 @@ impl Balancer {
             started: now,
             load: Load::default(),
             is_paused: false,
+            may_shed: false,
             changed_at: now,
             first_changed_at: now,
             overloaded_since: None,
@@ -254,7 +258,8 @@ impl Balancer {
             member,
             load: self.load.per_second,
         });
-        let is_even = me.is_none_or(|me| me.level() <= LOWER_LIMIT * mean);
+        let limit = if self.is_paused { URGENT } else { LOWER_LIMIT };
+        let is_even = me.is_none_or(|me| me.level() <= limit * mean);
         if is_even
             || !self
                 .situation(now)
@@ -290,6 +295,7 @@ impl Balancer {
             ));
         }
         if messages.is_empty()
+            && !self.is_paused
             && let Some((index, keys)) = situation.exchange(&keys, self.exchanges)
         {
             let load = (situation.me.load - situation.noise) as f32;
@@ -344,7 +350,7 @@ impl Balancer {
     ) {
         // Keys that this member has offered since its last round may be gone.
         self.load = workload.measure(now);
-        let Some(situation) = self.situation(now) else {
+        let Some(situation) = self.situation(now).filter(|_| !self.is_paused) else {
             return;
         };
         let Some((key, keys)) =
@@ -370,7 +376,7 @@ impl Balancer {
         let member = self
             .view
             .member(&self.me)
-            .filter(|me| me.phase == Phase::Active && !self.is_paused)?;
+            .filter(|me| me.phase == Phase::Active && (!self.is_paused || self.may_shed))?;
         let all = || self.reported().map(|(loaded, _)| loaded);
         let mean = mean_level(all());
         let others = self

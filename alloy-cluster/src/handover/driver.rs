@@ -61,6 +61,12 @@ pub trait Groups: Sync {
         true
     }
 
+    /// Returns true if this member gives keys away while it is far above its share, although it may not balance.
+    #[doc(hidden)]
+    fn may_shed(&self) -> bool {
+        false
+    }
+
     /// Returns the time for which keys with saved states wait if this member becomes active without the members that it expects.
     #[doc(hidden)]
     fn patience_alone(&self) -> Duration {
@@ -147,6 +153,7 @@ impl<'a, G: Groups> HandoverDriver<'a, G> {
             () = self.groups.changed() => {}
             () = sleep_until(self.balancer.poll_deadline().into()), if balances => {
                 self.balancer.set_paused(!self.groups.may_balance());
+                self.balancer.may_shed = self.groups.may_shed();
                 self.balancer.handle_timeout(Instant::now(), &mut SharedGroups(self.shared_groups().collect()));
                 self.groups.note_loads(self.balancer.loads());
             }

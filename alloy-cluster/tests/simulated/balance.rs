@@ -359,6 +359,31 @@ fn a_paused_member_neither_gives_nor_takes_keys() {
 }
 
 #[test]
+fn a_paused_member_that_may_shed_gives_keys_to_those_that_are_not_paused() {
+    let check = |paused: &[&str]| {
+        let mut plain = network(1, 100, |_| 1.0);
+        start(&mut plain, 4);
+        let owned = plain.actors().into_iter();
+        let owned = owned.filter(|(_, actors)| actors[0].as_str() == "node-0");
+        let heavy: Vec<Key> = owned.map(|(key, _)| key).take(4).collect();
+        let cost = move |key| if heavy.contains(&key) { 60.0 } else { 1.0 };
+        let mut network = network(1, 100, cost.clone());
+        start(&mut network, 4);
+        for name in paused {
+            let balancer = network.balancer(name).expect("the keys have costs");
+            balancer.set_paused(true);
+            balancer.may_shed = true;
+        }
+        let moves = run_exactly(&mut network, IN_TIME);
+        (moves, busiest(&network, cost))
+    };
+    let (_, busiest) = check(&["node-0"]);
+    assert!(busiest <= 1.25, "{busiest}");
+    let (moves, busiest) = check(&["node-0", "node-1", "node-2", "node-3"]);
+    assert!(moves == 0 && busiest > 3.0, "{moves} moves, {busiest}");
+}
+
+#[test]
 fn a_member_that_does_not_know_the_keys_gets_none_and_the_others_even_out() {
     let mut network = network(1, 100, skewed(1));
     start(&mut network, 5);

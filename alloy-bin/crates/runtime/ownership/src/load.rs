@@ -117,7 +117,13 @@ impl Ownership {
     /// Returns false if balancing is off, or while this member has a backlog: the next owner of a key would have to hold
     /// its data until that is delivered.
     pub(super) fn may_balance(&self) -> bool {
-        !self.loads().is_off.load(Ordering::Relaxed) && !self.has_backlog()
+        self.may_shed() && !self.has_backlog()
+    }
+
+    /// Returns true unless balancing is off. A backlog that comes from too much load ends only if keys move. In an outage
+    /// the others have backlogs, too, and take none.
+    pub(super) fn may_shed(&self) -> bool {
+        !self.loads().is_off.load(Ordering::Relaxed)
     }
 
     pub(super) fn note_loads(&self, loads: Vec<MemberLoad>) {

@@ -627,6 +627,10 @@ impl Groups for Driven<'_> {
         self.0.may_balance()
     }
 
+    fn may_shed(&self) -> bool {
+        self.0.may_shed()
+    }
+
     fn patience_alone(&self) -> Duration {
         self.0.patience_alone()
     }
