@@ -2,10 +2,10 @@
 //! then waits before it takes over all keys.
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use alloy_cluster::{Hint, Membership};
-use alloy_system::storage;
+use alloy_system::internal::storage_watch::checked;
+use alloy_system::{finished, spawn_blocking, storage};
 
 /// The file with the last view.
 pub(super) struct LastView {
@@ -30,24 +30,13 @@ impl LastView {
 
     /// Writes the file whenever the members have changed.
     pub(super) async fn follow(self, membership: &dyn Membership) {
-        let is_failing = AtomicBool::new(false);
-        self.read()
-            .follow(membership, |hint| self.write(hint, &is_failing))
-            .await;
-    }
-
-    /// Writes the file, and logs the first of a series of failures. Returns true on success.
-    async fn write(&self, hint: Hint, is_failing: &AtomicBool) -> bool {
-        let path = self.path.clone();
-        let Ok(wrote) = tokio::task::spawn_blocking(move || replace(&path, &hint.encode())).await
-        else {
-            return false;
+        let write = |hint: Hint| {
+            let path = self.path.clone();
+            let write =
+                move || checked("the list of members", || replace(&path, &hint.encode())).is_ok();
+            async { finished(spawn_blocking(write).await) }
         };
-        let was_failing = is_failing.swap(wrote.is_err(), Ordering::Relaxed);
-        if let (Err(error), false) = (&wrote, was_failing) {
-            tracing::warn!(file = %self.path.display(), %error, "cannot write down who is in the cluster, trying again");
-        }
-        wrote.is_ok()
+        self.read().follow(membership, write).await;
     }
 }
 

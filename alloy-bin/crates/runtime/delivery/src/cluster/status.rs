@@ -3,17 +3,14 @@
 use tokio::time::Instant;
 
 use super::logs::Logs;
+use crate::wal::flusher::WAL;
 use alloy_formats::telemetry::{Page, write_metrics};
 use alloy_ownership::internal::delivery::{DeliveryStatus, Inability};
 use alloy_ownership::internal::timeouts::{IDLE_INTERVAL, MEMBER_TIMEOUT};
 use alloy_ownership::{BacklogStatus, Destination};
+use alloy_system::internal::storage_watch::note_failure;
 use alloy_system::{Condition, Fault};
 
-const SLOW_DISK: Fault = Fault::error(
-    "Slow disk",
-    "a sync of the WAL takes seconds",
-    "Check the volume of --storage.path. Members with faster disks, if there are any, take this one's work until its syncs are fast again.",
-);
 const CANNOT_DELIVER: Fault = Fault::error(
     "Only this member cannot deliver",
     "other members deliver on time, so they take this one's backlog and the work for this endpoint",
@@ -31,7 +28,6 @@ pub(super) struct Watcher {
     watched: Option<Instant>,
     backlogs: Vec<BacklogStatus>,
     without_copy_since: Option<Instant>,
-    slow_disk: Condition,
     cannot_deliver: Condition,
     no_copy: Condition,
 }
@@ -50,12 +46,12 @@ impl Watcher {
             .inability
             .filter(|_| has_others && !logs.own.endpoint_log.is_optional());
         destination.set_unable(inability.is_some());
-        let detail = |is_so: bool| is_so.then_some(endpoint);
-        self.slow_disk
-            .set(&SLOW_DISK, detail(inability == Some(Inability::SlowDisk)));
+        if inability == Some(Inability::SlowDisk) {
+            note_failure(WAL, &std::io::Error::other("a sync takes seconds"));
+        }
         self.cannot_deliver.set(
             &CANNOT_DELIVER,
-            detail(inability == Some(Inability::CannotDeliver)),
+            (inability == Some(Inability::CannotDeliver)).then_some(endpoint),
         );
         let lack = status.lack_of_copy.as_ref().filter(|_| has_others);
         self.without_copy_since = lack.map(|_| self.without_copy_since.unwrap_or(now));

@@ -288,10 +288,6 @@ impl Task {
     fn handle_written(&mut self, (file, records, result): Written) {
         let now = Instant::now();
         (self.file, self.write) = (Some(file), None);
-        if let (Err(error), None) = (&result, self.retry_at) {
-            tracing::error!(component_id = %self.shard.core.component, %error,
-                "cannot save the positions of shared logs, trying again");
-        }
         self.retry_at = result.is_err().then_some(now + SAVE_INTERVAL);
         self.sync_at.get_or_insert(now + SAVE_INTERVAL);
         self.shard.core.change_both(|_, intents, _| {
