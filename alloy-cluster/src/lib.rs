@@ -12,6 +12,8 @@ mod backlogs;
 mod balance;
 mod error;
 mod handover;
+#[cfg(feature = "tokio")]
+mod lock;
 mod members;
 mod net;
 mod sharding;

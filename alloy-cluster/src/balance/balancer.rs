@@ -124,9 +124,10 @@ impl Balancer {
                 member.weight,
             )
         };
-        if !active(&view)
+        if !view
+            .active()
             .map(identity)
-            .eq(active(&self.view).map(identity))
+            .eq(self.view.active().map(identity))
         {
             if now >= self.settled_at() {
                 self.first_changed_at = now;
@@ -507,12 +508,6 @@ impl Balancer {
     fn chance(&self) -> u64 {
         mix(self.me.hash() ^ mix(self.rounds))
     }
-}
-
-fn active(view: &View) -> impl Iterator<Item = &Member> {
-    view.members()
-        .iter()
-        .filter(|member| member.phase == Phase::Active)
 }
 
 fn mean_level<'a>(members: impl Iterator<Item = Loaded<'a>>) -> f64 {

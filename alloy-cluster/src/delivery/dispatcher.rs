@@ -572,7 +572,7 @@ impl Dispatcher {
         let Some(own) = self.logs.get_mut(&LogName::Own) else {
             return;
         };
-        if matches!(self.contact, Contact::Starting | Contact::CutOff { .. }) {
+        if matches!(self.contact, Contact::Starting | Contact::CutOff) {
             self.separated_from.get_or_insert(own.log.end());
         } else if is_informed {
             self.separated_from = None;

@@ -30,10 +30,12 @@ pub(super) fn affected(
     if table.stats().keys < KEYS_MIN || is_mine_changed || !zones_are_uniform(before, view) {
         return Moved::all_if(true);
     }
-    let came: Vec<&Member> = active(view)
+    let came: Vec<&Member> = view
+        .active()
         .filter(|member| !is_same(before, member))
         .collect();
-    let gone: BTreeSet<_> = active(before)
+    let gone: BTreeSet<_> = before
+        .active()
         .filter(|member| !is_same(view, member))
         .map(|member| &member.node.name)
         .collect();
@@ -67,12 +69,6 @@ pub(super) fn affected(
     Moved::keys(affected.map(|(key, _)| key))
 }
 
-pub(super) fn active(view: &View) -> impl Iterator<Item = &Member> {
-    view.members()
-        .iter()
-        .filter(|member| member.phase == Phase::Active)
-}
-
 /// Returns true if the view ranks the member exactly as before.
 fn is_same(view: &View, member: &Member) -> bool {
     view.member(&member.node.name).is_some_and(|other| {
@@ -83,8 +79,9 @@ fn is_same(view: &View, member: &Member) -> bool {
 /// Returns true if all zones are known or all are unknown. If only some are known, the third member
 /// in rank may become the second.
 fn zones_are_uniform(before: &View, after: &View) -> bool {
-    let mut zones = active(before)
-        .chain(active(after))
+    let mut zones = before
+        .active()
+        .chain(after.active())
         .map(|member| member.zone.is_empty());
     let first = zones.next();
     zones.all(|is_empty| Some(is_empty) == first)

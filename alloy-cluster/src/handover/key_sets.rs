@@ -18,7 +18,6 @@ use std::time::{Duration, Instant};
 use twox_hash::XxHash3_64;
 
 use super::ability::Ability;
-use super::affected::active;
 use super::outbox::Outbox;
 use super::overrides::Obstacle;
 use super::table::Table;
@@ -205,7 +204,7 @@ impl KeySets {
             })
         });
         let mut new = Vec::new();
-        for member in active(view) {
+        for member in view.active() {
             let name = &member.node.name;
             if name != me && !self.peers.contains_key(name) && view.understands(name, SINCE_VERSION)
             {

@@ -1,6 +1,6 @@
 //! [`Contact`]: whether a node is starting, connected, stalled or cut off.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The time after an interruption in which a node learns who is alive. It may have declared living members down, and
 /// they object within two round trips. In tests with real nodes this takes at most 120 ms.
@@ -18,10 +18,5 @@ pub enum Contact {
     /// The others may have replaced the node, and its view does not show that yet.
     Stalled,
     /// The node had other members, and hears none of them.
-    CutOff {
-        /// The beginning of the silence.
-        since: Instant,
-        /// True if two or more members have become silent together.
-        is_from_several: bool,
-    },
+    CutOff,
 }

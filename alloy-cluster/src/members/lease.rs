@@ -42,10 +42,7 @@ impl Lease {
             .interrupted_at
             .is_some_and(|at| now < at + VIEW_RECOVERY);
         match self.cut_off_since(now) {
-            Some(since) => Contact::CutOff {
-                since,
-                is_from_several: self.has_lost_several,
-            },
+            Some(_) => Contact::CutOff,
             None if !self.has_met_members => Contact::Starting,
             None if is_recovering || self.is_expired(now) => Contact::Stalled,
             None => Contact::Connected,

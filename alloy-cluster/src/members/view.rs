@@ -153,6 +153,11 @@ impl View {
         self.content.digest
     }
 
+    pub(crate) fn active(&self) -> impl Iterator<Item = &Member> {
+        let members = self.members().iter();
+        members.filter(|member| member.phase == Phase::Active)
+    }
+
     /// Returns the member with that name.
     pub fn member(&self, name: &NodeName) -> Option<&Member> {
         self.index_of(name).map(|index| &self.members()[index])

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::{mpsc, oneshot, watch};
 
+use crate::lock::lock;
 use crate::members::event::ClusterEvent;
 use crate::net::address::advertised_ip;
 use crate::net::counters::{Counters, Stats, Traffic};
@@ -358,19 +359,13 @@ impl Cluster {
     /// Returns the queue of messages from the peers, or `None` if it was taken before. A caller
     /// that takes the queue but does not read it blocks its peers.
     pub fn incoming(&self) -> Option<mpsc::Receiver<Incoming>> {
-        self.incoming
-            .lock()
-            .expect("no code panics while holding it")
-            .take()
+        lock(&self.incoming).take()
     }
 
     /// Returns the queue of cluster events, which are meant for logs, or `None` if it was taken
     /// before.
     pub fn events(&self) -> Option<mpsc::Receiver<ClusterEvent>> {
-        self.events
-            .lock()
-            .expect("no code panics while holding it")
-            .take()
+        lock(&self.events).take()
     }
 
     /// Takes the queue of [events](Cluster::events), and returns a future that calls `handle` for each of them until the
@@ -444,11 +439,7 @@ impl Cluster {
 
     /// Returns the node's current lease, for [`Handover::may_act`](crate::Handover::may_act).
     pub fn lease(&self) -> Lease {
-        let mut lease = self
-            .counters
-            .lease
-            .lock()
-            .expect("no code panics while holding it")
+        let mut lease = lock(&self.counters.lease)
             .clone()
             .expect("it is set when the node is created");
         if let Some(pulse) = self.counters.pulse.get() {
@@ -481,11 +472,7 @@ impl Cluster {
 
     /// Returns the numbers of refused messages, by reason.
     pub fn refused(&self) -> Refused {
-        *self
-            .counters
-            .refused
-            .lock()
-            .expect("no code panics while holding it")
+        *lock(&self.counters.refused)
     }
 
     /// Returns the current problems between this node and others that a person has to correct.
@@ -494,12 +481,7 @@ impl Cluster {
     /// other members are checked one after the other, every 10 s, if the node was created by [`bind`]. The list includes
     /// members whose [workers](crate::Worker) have another sharder or other options.
     pub fn problems(&self) -> Vec<PeerProblem> {
-        let mut problems = self
-            .counters
-            .problems
-            .lock()
-            .expect("no code panics while holding it")
-            .clone();
+        let mut problems = lock(&self.counters.problems).clone();
         for problem in self.workers.problems() {
             if !problems.contains(&problem) {
                 problems.push(problem);

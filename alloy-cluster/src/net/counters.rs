@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
+use crate::lock::lock;
 use crate::{Lease, Node, PeerProblem, Pulse, Refused, SwimStats};
 
 /// The counters of a node since its start.
@@ -71,7 +72,7 @@ pub(crate) struct Counters {
 impl Counters {
     pub(crate) fn stats(&self) -> Stats {
         Stats {
-            swim: *self.swim.lock().expect("no code panics while holding it"),
+            swim: *lock(&self.swim),
             frames_sent: self.frames_sent.load(Ordering::Relaxed),
             frames_received: self.frames_received.load(Ordering::Relaxed),
             frames_dropped: self.frames_dropped.load(Ordering::Relaxed),

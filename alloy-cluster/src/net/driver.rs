@@ -22,6 +22,7 @@ use tokio::time::{sleep, sleep_until};
 use self::checks::Checks;
 use self::leaving::Leaving;
 use self::pauses::Pauses;
+use crate::lock::lock;
 use crate::members::event::ClusterEvent;
 use crate::net::cluster::{ClusterConfig, Command};
 use crate::net::counters::Counters;
@@ -400,11 +401,7 @@ impl Driver {
     /// Processes all output of the membership protocol.
     async fn drain(&mut self) {
         self.activate();
-        *self
-            .counters
-            .lease
-            .lock()
-            .expect("no code panics while holding it") = Some(self.swim.lease());
+        *lock(&self.counters.lease) = Some(self.swim.lease());
         self.send_packets().await;
         // This comes first, so that no message goes to a link that is then closed.
         self.publish_view();
@@ -429,16 +426,8 @@ impl Driver {
             self.tell(event);
             self.report(solved);
         }
-        *self
-            .counters
-            .swim
-            .lock()
-            .expect("no code panics while holding it") = self.swim.stats();
-        *self
-            .counters
-            .refused
-            .lock()
-            .expect("no code panics while holding it") = self.swim.refused();
+        *lock(&self.counters.swim) = self.swim.stats();
+        *lock(&self.counters.refused) = self.swim.refused();
     }
 
     async fn send_packets(&mut self) {

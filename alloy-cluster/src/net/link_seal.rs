@@ -13,6 +13,7 @@ use bytes::Bytes;
 use rand::TryRng;
 use rand::rngs::SysRng;
 
+use crate::lock::lock;
 use crate::wire::seal::{KeyRing, Nonce, SALT_BYTES};
 
 /// Largest number of salts in each of two generations. A link is opened once per pair of members
@@ -61,7 +62,7 @@ impl LinkKeys {
 
     /// Notes a salt. Returns false if it was used before.
     pub(crate) fn is_first(&self, salt: [u8; SALT_BYTES]) -> bool {
-        let mut seen = self.seen.lock().expect("no code panics while holding it");
+        let mut seen = lock(&self.seen);
         if seen.young.len() >= SALTS_MAX {
             seen.old = std::mem::take(&mut seen.young);
         }

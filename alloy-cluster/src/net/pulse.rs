@@ -1,7 +1,9 @@
 //! [`Pulse`]: how a driver on its own thread learns that the caller's work has paused.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
+
+use crate::lock::lock;
 
 /// The signs of life of the task that runs a node's handovers. All clones refer to the same pulse.
 #[derive(Debug, Clone)]
@@ -40,7 +42,7 @@ impl Pulse {
 
     /// Notes that the work runs, and returns the time since the last beat.
     pub fn beat(&self, now: Instant) -> Duration {
-        let mut beats = self.beats();
+        let mut beats = lock(&self.beats);
         let pause = beats.pause(now);
         if pause >= self.stall_min {
             beats.resumed = Some(now);
@@ -51,24 +53,20 @@ impl Pulse {
 
     /// Returns true if the work has paused for so long that other members have to take it over.
     pub fn is_stuck(&self, now: Instant) -> bool {
-        self.beats().pause(now) >= self.stuck_after || (self.is_blocked)()
+        lock(&self.beats).pause(now) >= self.stuck_after || (self.is_blocked)()
     }
 
     pub(crate) fn last_beat(&self) -> Option<Instant> {
-        self.beats().last
+        lock(&self.beats).last
     }
 
     /// Returns the last moment at which the work was stalled.
     pub(crate) fn stalled_until(&self, now: Instant) -> Option<Instant> {
-        let beats = self.beats();
+        let beats = lock(&self.beats);
         if beats.pause(now) >= self.stall_min {
             return Some(now);
         }
         beats.resumed
-    }
-
-    fn beats(&self) -> MutexGuard<'_, Beats> {
-        self.beats.lock().expect("no code panics while holding it")
     }
 }
 

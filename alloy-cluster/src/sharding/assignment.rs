@@ -113,16 +113,7 @@ impl Assignment {
             self.costs.retain(|key, _| next.binary_search(key).is_ok());
             return self.spread(next);
         }
-        let mut moves = Vec::new();
-        for (key, owner) in self.iter() {
-            if next.binary_search(&key).is_err() {
-                moves.push(Move {
-                    key,
-                    from: owner.cloned(),
-                    to: None,
-                });
-            }
-        }
+        let mut moves = self.removals(&next);
         let came: Vec<Key> = next
             .iter()
             .copied()
@@ -164,11 +155,14 @@ impl Assignment {
 
     /// Replaces the view. Returns the keys whose owner changes.
     pub fn set_view(&mut self, view: Arc<View>) -> Vec<Move> {
-        let came: Vec<Member> = active(&view)
+        let came: Vec<Member> = view
+            .active()
             .filter(|member| !is_same(&self.view, member))
             .cloned()
             .collect();
-        let gone: BTreeSet<NodeName> = active(&self.view)
+        let gone: BTreeSet<NodeName> = self
+            .view
+            .active()
             .filter(|member| !is_same(&view, member))
             .map(|member| member.node.name.clone())
             .collect();
@@ -229,16 +223,7 @@ impl Assignment {
             .into_iter()
             .map(|owner| places.get(owner as usize).copied().unwrap_or(NOBODY));
         let owners: Vec<u32> = owners.collect();
-        let mut moves = Vec::new();
-        for (key, owner) in self.iter() {
-            if next.binary_search(&key).is_err() {
-                moves.push(Move {
-                    key,
-                    from: owner.cloned(),
-                    to: None,
-                });
-            }
-        }
+        let mut moves = self.removals(&next);
         for (key, owner) in next.iter().zip(&owners) {
             let known = self.keys.binary_search(key).ok();
             let from = known.map_or(NOBODY, |index| self.owners[index]);
@@ -269,6 +254,18 @@ impl Assignment {
                 self.names.len() - 1
             });
         place as u32
+    }
+
+    /// Returns the moves of the keys that the next set lacks. That set is sorted.
+    fn removals(&self, next: &[Key]) -> Vec<Move> {
+        self.iter()
+            .filter(|(key, _)| next.binary_search(key).is_err())
+            .map(|(key, owner)| Move {
+                key,
+                from: owner.cloned(),
+                to: None,
+            })
+            .collect()
     }
 
     /// Returns the owners and draws of these keys under the whole view.
@@ -392,12 +389,6 @@ impl Assignment {
         }
         self.names = names;
     }
-}
-
-fn active(view: &View) -> impl Iterator<Item = &Member> {
-    view.members()
-        .iter()
-        .filter(|member| member.phase == Phase::Active)
 }
 
 /// Returns true if the view has the same member with the same weight in phase active.

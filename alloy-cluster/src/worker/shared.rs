@@ -1,12 +1,13 @@
 //! [`Shared`]: the handover of a worker, which its session, its handles, its jobs and the driver use.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Mutex, OnceLock};
 use std::time::Instant;
 
 use tokio::sync::{Notify, mpsc};
 
 use super::JobStats;
+pub(super) use crate::lock::lock;
 use crate::{
     Activity, Cluster, ClusterEvent, Event, Group, Handover, Incoming, WorkerReport,
     WorkerReportKind,
@@ -91,9 +92,4 @@ impl Group for Shared {
         self.changed.notify_one();
         result
     }
-}
-
-/// Locks a mutex even if it is poisoned: a panic in the caller's items or store must not end the other jobs.
-pub(super) fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 use super::Driver;
+use crate::lock::lock;
 use crate::net::findings::Findings;
 use crate::net::link::ask;
 use crate::wire::check::Check;
@@ -383,10 +384,6 @@ impl Driver {
             .problems(Instant::now())
             .into_iter()
             .chain(self.checks.findings.problems());
-        *self
-            .counters
-            .problems
-            .lock()
-            .expect("no code panics while holding it") = problems.collect();
+        *lock(&self.counters.problems) = problems.collect();
     }
 }

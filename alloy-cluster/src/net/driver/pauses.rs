@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
 use super::Driver;
-use crate::{HandoverOptions, Phase, Pulse, View};
+use crate::{HandoverOptions, Pulse, View};
 
 /// The time by which the lease ends before an unanswered claim does. The driver runs several times in it.
 const CLAIM_MARGIN: Duration = Duration::from_secs(1);
@@ -64,8 +64,5 @@ impl Pauses {
 }
 
 fn owners(view: &View) -> impl Iterator<Item = &crate::Node> {
-    let members = view.members().iter();
-    members
-        .filter(|member| member.phase == Phase::Active)
-        .map(|member| &member.node)
+    view.active().map(|member| &member.node)
 }

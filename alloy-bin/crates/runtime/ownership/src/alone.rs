@@ -71,5 +71,6 @@ impl Ownership {
 /// Returns true if this node has recently lost the contact with several members at once. A single member that is
 /// silent has more likely died.
 pub(crate) fn waits_for_contact(lease: &Lease, now: Instant) -> bool {
-    matches!(lease.contact(now), Contact::CutOff { since, is_from_several: true } if now < since + ABSENCE_TIMEOUT)
+    let since = lease.cut_off_since(now);
+    lease.is_cut_off_from_several(now) && since.is_some_and(|since| now < since + ABSENCE_TIMEOUT)
 }

@@ -178,11 +178,7 @@ fn change(event: &ClusterEvent) -> Change {
             address.to_string(),
         ),
         ClusterEvent::Problem(problem) => {
-            let member = problem
-                .name
-                .as_ref()
-                .map(ToString::to_string)
-                .unwrap_or_default();
+            let member = problem.name.as_ref().map_or("", |name| name.as_str());
             new_change(
                 "warn",
                 problem_name(&problem.kind),
@@ -191,11 +187,7 @@ fn change(event: &ClusterEvent) -> Change {
             )
         }
         ClusterEvent::Solved(problem) => {
-            let member = problem
-                .name
-                .as_ref()
-                .map(ToString::to_string)
-                .unwrap_or_default();
+            let member = problem.name.as_ref().map_or("", |name| name.as_str());
             new_change(
                 "info",
                 "a problem with another node has ended",

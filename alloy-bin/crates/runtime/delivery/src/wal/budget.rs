@@ -6,6 +6,7 @@ use std::path::Path;
 use std::str::FromStr;
 use std::sync::{Arc, Mutex, Weak};
 
+use alloy_ownership::internal::lock;
 use alloy_wal::Log;
 use anyhow::{Context, bail};
 
@@ -69,10 +70,7 @@ pub fn limit_logs_on_volume(
             (system.f_blocks * system.f_frsize).min(volume_bytes) / 100 * percent
         }
     };
-    BUDGET
-        .lock()
-        .expect("no code panics while holding it")
-        .bytes = Some(bytes);
+    lock(&BUDGET).bytes = Some(bytes);
     tracing::info!(
         bytes,
         "all logs together may take this (--storage.max-size)"
@@ -82,10 +80,7 @@ pub fn limit_logs_on_volume(
 
 /// Gives an open log its share, and updates the shares of the other logs.
 pub(crate) fn join(log: &Arc<Log>, limits: &LogLimits) -> anyhow::Result<Share> {
-    BUDGET
-        .lock()
-        .expect("no code panics while holding it")
-        .join(log, limits)?;
+    lock(&BUDGET).join(log, limits)?;
     Ok(Share)
 }
 

@@ -35,6 +35,7 @@ use crate::settings::options::WithPoints;
 use crate::{LogLimits, LogState, Options};
 use alloy_formats::telemetry::{Page, write_metrics};
 use alloy_ownership::internal::delivery::OpenLog;
+use alloy_ownership::internal::lock;
 use alloy_ownership::internal::timeouts::RETRY_INTERVAL;
 use alloy_system::Account;
 use alloy_system::internal::storage_watch::{checked, timed};
@@ -448,11 +449,7 @@ impl EndpointLog {
     /// belong to lanes that were stopped: the log must be released before it is opened again.
     /// Records that are accepted later are refused.
     pub(crate) async fn close(&self) {
-        let handle = self
-            .flusher_thread
-            .lock()
-            .expect("no code panics while holding it")
-            .take();
+        let handle = lock(&self.flusher_thread).take();
         let Some(handle) = handle else { return };
         self.flusher.stop();
         handle.thread().unpark();

@@ -6,7 +6,7 @@
 //! and not written are withdrawn, so that their sources learn of it.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::Thread;
 use std::time::{Duration, Instant};
@@ -16,6 +16,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::endpoint_log::now_ms;
+use alloy_ownership::internal::lock;
 use alloy_ownership::internal::timeouts::{IDLE_INTERVAL, RETRY_INTERVAL};
 use alloy_system::internal::storage_watch::{note_failure, timed};
 
@@ -103,15 +104,11 @@ impl Flusher {
         &self,
         stage: impl FnOnce(&Arc<Round>) -> T,
     ) -> Result<(T, Arc<Round>), String> {
-        let round = self.round();
+        let round = lock(&self.round);
         match self.trouble() {
             Some(reason) => Err(reason),
             None => Ok((stage(&round), round.clone())),
         }
-    }
-
-    fn round(&self) -> MutexGuard<'_, Arc<Round>> {
-        self.round.lock().expect("no code panics while holding it")
     }
 
     /// The main loop of the thread. A task that stages records has to unpark it.
@@ -164,7 +161,7 @@ impl Flusher {
 
     /// Withdraws the staged records, and notifies the tasks that wait for them.
     fn withdraw(&self, log: &Log) {
-        let mut round = self.round();
+        let mut round = lock(&self.round);
         // A log that has failed notifies these tasks itself.
         let Ok(withdrawn) = log.withdraw_staged() else {
             return;

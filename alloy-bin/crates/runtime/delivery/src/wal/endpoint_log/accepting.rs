@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use alloy_ownership::internal::lock;
 use alloy_wal::{Limit, Position, Wal};
 
 use super::{EndpointLog, now_ms};
@@ -163,10 +164,7 @@ impl EndpointLog {
 
     /// Returns true if the disk can be written, and the log has freed space or delivered its backlog since it last refused data.
     pub(crate) fn has_room(&self) -> bool {
-        let refused = *self
-            .at_refusal
-            .lock()
-            .expect("no code panics while holding it");
+        let refused = *lock(&self.at_refusal);
         // A log with little traffic may free no segment for days, and is never empty.
         let is_full = refused.is_some_and(|then| {
             then.released == self.wal.watermarks().released && self.next_to_send(0) < then.written
@@ -177,10 +175,7 @@ impl EndpointLog {
     /// Counts the refused items. They are lost if nobody offers them again.
     pub(crate) fn refused(&self, items: u64, error: &Error) {
         add(&self.metrics.refused_items, items);
-        *self
-            .at_refusal
-            .lock()
-            .expect("no code panics while holding it") = Some(self.wal.watermarks());
+        *lock(&self.at_refusal) = Some(self.wal.watermarks());
         self.refusal.send_if_modified(|refusal| {
             refusal
                 .replace((Instant::now(), error.to_string()))
