@@ -16,7 +16,7 @@ paths:
         "503": { $ref: "#/components/responses/Text" }
   /-/healthy:
     get:
-      summary: Returns 200 if all components are healthy and the work is not stuck, otherwise the reasons.
+      summary: Returns 200 if all components are healthy, the work is not stuck and a member's storage works, otherwise the reasons.
       responses:
         "200": { $ref: "#/components/responses/Text" }
         "500": { $ref: "#/components/responses/Text" }
