@@ -231,9 +231,15 @@ impl SentLog {
             .min()
             .unwrap_or(newest_ms);
         let copied_ms = stream.map_or(0, |stream| stream.copied_ms());
+        // The next owners read these records again, so none is lost with this member.
+        let is_replayed = stream.is_none()
+            && self
+                .copier
+                .stream()
+                .is_some_and(|stream| stream.has_left_out);
         Some(LogSpan {
             copy: stream.map(|stream| (stream.id(), stream.holder().name.clone())),
-            records: cursor.lag_records,
+            records: if is_replayed { 0 } else { cursor.lag_records },
             end: self.log.end(),
             span_ms: newest_ms.saturating_sub(oldest_ms),
             uncopied_ms: newest_ms.saturating_sub(oldest_ms.max(copied_ms)),

@@ -30,7 +30,7 @@ pub(super) struct Stream {
     /// The position up to which the holder has the log, and the latest stamp before it.
     copied_end: Position,
     copied_ms: u64,
-    has_left_out: bool,
+    pub(super) has_left_out: bool,
     /// The number of records that were delivered when the last parcel was made.
     delivered: u64,
     /// The end of the log when the stream began to give it away.
