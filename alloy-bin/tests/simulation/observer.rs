@@ -177,7 +177,9 @@ impl World {
 
     pub(crate) fn look(&mut self) {
         for host in self.running() {
-            if !self.machines[host].member.as_ref().unwrap().is_ready {
+            // A load balancer sends nothing to a member that is no longer ready.
+            let may_change = self.has_fault(host, &[Kind::HangingDisk]);
+            if may_change || !self.machines[host].member.as_ref().unwrap().is_ready {
                 let is_ready = self.ask(host, "/-/ready").is_some();
                 self.machines[host].member.as_mut().unwrap().is_ready = is_ready;
             }
