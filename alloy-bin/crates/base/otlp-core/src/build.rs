@@ -211,46 +211,30 @@ pub struct NewRecord<'m> {
     pub body: String,
 }
 
-/// Returns a message with these log records, which were made at the given time.
+/// Returns a message with these log records, which were made at the given time. Each has a resource of its own.
 pub fn new_otlp_logs(records: &[NewRecord<'_>], observed_ns: u64) -> OtlpBatch {
     let mut out = Vec::new();
-    put_message(
-        &mut out,
-        delimited(export_request::RESOURCES),
-        1 << 14,
-        |out| {
-            put_message(out, delimited(resource_items::SCOPES), 1 << 14, |out| {
-                for record in records {
-                    put_message(
-                        out,
-                        delimited(scope_items::ITEMS),
-                        record.body.len() + 100,
-                        |out| {
-                            put_message(
-                                out,
-                                delimited(log_record::BODY),
-                                record.body.len() + 4,
-                                |out| {
-                                    put_bytes(
-                                        out,
-                                        delimited(any_value::STRING_VALUE),
-                                        record.body.as_bytes(),
-                                    );
-                                },
-                            );
-                            put_attributes(
-                                out,
-                                delimited(log_record::ATTRIBUTES),
-                                &record.attributes,
-                            );
-                            put_count(out, log_record::OBSERVED_TIME_UNIX_NANO, observed_ns);
-                        },
-                    );
-                }
+    for NewRecord { attributes, body } in records {
+        put_lone_record(&mut out, body.len() + 100, |out| {
+            put_message(out, delimited(log_record::BODY), body.len() + 4, |out| {
+                put_bytes(out, delimited(any_value::STRING_VALUE), body.as_bytes());
             });
-        },
-    );
+            put_attributes(out, delimited(log_record::ATTRIBUTES), attributes);
+            put_count(out, log_record::OBSERVED_TIME_UNIX_NANO, observed_ns);
+        });
+    }
     OtlpBatch::new(Signal::Logs, out.into(), records.len() as u32)
+}
+
+/// Writes a log record of about `bytes` bytes with an empty resource and an empty scope of its own.
+///
+/// IMPORTANT: rules copy values of a record to its resource. If records shared one, all would get the last value.
+pub(super) fn put_lone_record(out: &mut Vec<u8>, bytes: usize, put: impl FnOnce(&mut Vec<u8>)) {
+    put_message(out, delimited(export_request::RESOURCES), bytes, |out| {
+        put_message(out, delimited(resource_items::SCOPES), bytes, |out| {
+            put_message(out, delimited(scope_items::ITEMS), bytes, put);
+        });
+    });
 }
 
 fn put_attributes(out: &mut Vec<u8>, tag: u8, attributes: &NewAttributes<'_>) {

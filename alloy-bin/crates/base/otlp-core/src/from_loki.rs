@@ -1,9 +1,8 @@
 //! Converts log lines to OTLP logs: the opposite direction of `loki.rs`.
 
 use super::attributes::{AnyValue, put_pair};
-use alloy_formats::proto::otlp::{
-    any_value, export_request, log_record, resource_items, scope_items,
-};
+use super::build::put_lone_record;
+use alloy_formats::proto::otlp::{any_value, log_record};
 use alloy_formats::protobuf::tag::{delimited, fixed64};
 use alloy_formats::protobuf::{put_bytes, put_message};
 use alloy_formats::telemetry::{LogBatch, LogEntry, LogStream, OtlpBatch, Signal};
@@ -15,31 +14,18 @@ const FILENAME: &str = "filename";
 /// The tag of the attributes of a log record.
 const ATTRIBUTE: u8 = delimited(log_record::ATTRIBUTES);
 
-/// Converts lines to a message. Labels and structured metadata become attributes of the record.
+/// Converts lines to a message. Labels and structured metadata become attributes of the record. Each record has a
+/// resource and a scope of its own.
 pub fn loki_to_otlp(batch: &LogBatch) -> OtlpBatch {
     let mut out = Vec::new();
-    put_message(
-        &mut out,
-        delimited(export_request::RESOURCES),
-        1 << 14,
-        |out| {
-            put_message(out, delimited(resource_items::SCOPES), 1 << 14, |out| {
-                for stream in &batch.streams {
-                    let shared = Shared::of(stream);
-                    for entry in &stream.entries {
-                        put_message(
-                            out,
-                            delimited(scope_items::ITEMS),
-                            shared.all.len() + entry.line.len() + 64,
-                            |out| {
-                                put_record(out, stream, &shared, entry, batch.taken_ns);
-                            },
-                        );
-                    }
-                }
+    for stream in &batch.streams {
+        let shared = Shared::of(stream);
+        for entry in &stream.entries {
+            put_lone_record(&mut out, shared.all.len() + entry.line.len() + 32, |out| {
+                put_record(out, stream, &shared, entry, batch.taken_ns);
             });
-        },
-    );
+        }
+    }
     OtlpBatch::new(Signal::Logs, out.into(), batch.len() as u32)
 }
 
@@ -168,7 +154,8 @@ mod tests {
         let hints = hints.join(",");
         let expected = format!(
             r#"{{"resourceLogs":[{{"scopeLogs":[{{"logRecords":[
-              {{"timeUnixNano":"5","observedTimeUnixNano":"9","body":{{"stringValue":"a line"}},"attributes":[{hints},{},{}]}},
+              {{"timeUnixNano":"5","observedTimeUnixNano":"9","body":{{"stringValue":"a line"}},"attributes":[{hints},{},{}]}}]}}]}},
+              {{"scopeLogs":[{{"logRecords":[
               {{"timeUnixNano":"9","observedTimeUnixNano":"9","body":{{"stringValue":""}},"attributes":[{hints},{}]}}]}}]}}]}}"#,
             pair("id", "7"),
             pair("job", "y"),

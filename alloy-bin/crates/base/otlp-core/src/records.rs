@@ -9,6 +9,9 @@ use alloy_formats::protobuf::tag::{delimited, fixed32, fixed64, varint};
 use alloy_formats::protobuf::{put_bytes, put_message, put_varint};
 use alloy_formats::telemetry::{OtlpBatch, Signal};
 
+/// The usual size of an encoded record.
+const RECORD_BYTES: usize = 400;
+
 /// Log records of one resource and one instrumentation scope.
 #[derive(Debug, Clone, Default)]
 pub struct RecordGroup<'m> {
@@ -48,10 +51,11 @@ pub fn new_otlp_records(groups: &[RecordGroup<'_>]) -> OtlpBatch {
     let (mut out, mut items) = (Vec::new(), 0);
     for group in groups {
         items += group.records.len();
+        let bytes = RECORD_BYTES * group.records.len();
         put_message(
             &mut out,
             delimited(export_request::RESOURCES),
-            1 << 14,
+            bytes,
             |out| {
                 if !group.resource.is_empty() {
                     put_message(out, delimited(resource_items::RESOURCE), 200, |out| {
@@ -60,7 +64,7 @@ pub fn new_otlp_records(groups: &[RecordGroup<'_>]) -> OtlpBatch {
                         });
                     });
                 }
-                put_message(out, delimited(resource_items::SCOPES), 1 << 14, |out| {
+                put_message(out, delimited(resource_items::SCOPES), bytes, |out| {
                     if !group.scope.is_empty() {
                         put_message(
                             out,
@@ -72,7 +76,7 @@ pub fn new_otlp_records(groups: &[RecordGroup<'_>]) -> OtlpBatch {
                         );
                     }
                     for record in &group.records {
-                        put_message(out, delimited(scope_items::ITEMS), 400, |out| {
+                        put_message(out, delimited(scope_items::ITEMS), RECORD_BYTES, |out| {
                             put_record(out, record)
                         });
                     }

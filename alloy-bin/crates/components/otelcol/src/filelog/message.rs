@@ -21,24 +21,10 @@ pub(super) fn message(entries: &[Entry], observed_ns: i64) -> OtlpBatch {
             },
         )
         .collect();
-    // A batch is from one file, so it has few resources.
-    let mut groups: Vec<(&Entry, RecordGroup<'_>)> = Vec::new();
+    // IMPORTANT: rules copy values of a record to its resource, so no two records share one.
+    let mut groups = Vec::with_capacity(entries.len());
     for (entry, severity_text) in entries.iter().zip(&names) {
-        let is_same =
-            |other: &Entry| other.resource == entry.resource && other.scope == entry.scope;
-        let at = groups
-            .iter()
-            .position(|(first, _)| is_same(first))
-            .unwrap_or_else(|| {
-                let group = RecordGroup {
-                    resource: attributes(&entry.resource),
-                    scope: &entry.scope,
-                    records: Vec::new(),
-                };
-                groups.push((entry, group));
-                groups.len() - 1
-            });
-        groups[at].1.records.push(FullRecord {
+        let record = FullRecord {
             time_ns: entry.time_ns.map_or(0, |time| time.max(0) as u64),
             // Loki keeps only one of several equal lines with the same time.
             observed_ns: observed_ns.max(0) as u64 + entry.from as u64,
@@ -49,9 +35,13 @@ pub(super) fn message(entries: &[Entry], observed_ns: i64) -> OtlpBatch {
             trace_id: &entry.trace_id,
             span_id: &entry.span_id,
             flags: entry.flags,
+        };
+        groups.push(RecordGroup {
+            resource: attributes(&entry.resource),
+            scope: &entry.scope,
+            records: vec![record],
         });
     }
-    let groups: Vec<RecordGroup<'_>> = groups.into_iter().map(|(_, group)| group).collect();
     new_otlp_records(&groups)
 }
 
