@@ -4,6 +4,9 @@
 //! `types.proto` for the parts that the specification lacks: exemplars, histograms, metadata.
 //! Histograms with custom bounds are deliberately not supported, because remote-write 1.0 does not
 //! allow them.
+//!
+//! NOTE: Prometheus reads the exemplars of a `TimeSeries` before its histograms, and drops those of a series that it does
+//! not know yet. So the exemplars of a native histogram follow it in a `TimeSeries` of their own.
 
 pub(super) mod histogram;
 
@@ -147,19 +150,25 @@ impl RemoteWriteEncoder {
         if histogram.is_some_and(|histogram| !sendable(histogram.schema)) {
             return false;
         }
+        let wanted = sample.extras.filter(|_| self.sends.exemplars);
+        let exemplars = wanted.map_or(&[][..], |extras| &extras.exemplars);
+        if let Some(histogram) = histogram {
+            put_message(piece, REQUEST_TIMESERIES, 512, |out| {
+                self.put_labels(out, sample.labels);
+                put_message(out, SERIES_HISTOGRAMS, 128, |out| {
+                    histogram::put(out, histogram, sample.timestamp_ms);
+                });
+            });
+            if exemplars.is_empty() {
+                return true;
+            }
+        }
         put_message(piece, REQUEST_TIMESERIES, 512, |out| {
             self.put_labels(out, sample.labels);
-            match histogram {
-                Some(histogram) => {
-                    put_message(out, SERIES_HISTOGRAMS, 128, |out| {
-                        histogram::put(out, histogram, sample.timestamp_ms);
-                    });
-                }
-                None => put_sample(out, sample),
+            if histogram.is_none() {
+                put_sample(out, sample);
             }
-            if let Some(extras) = sample.extras.filter(|_| self.sends.exemplars) {
-                put_exemplars(out, &extras.exemplars, sample.timestamp_ms);
-            }
+            put_exemplars(out, exemplars, sample.timestamp_ms);
         });
         true
     }

@@ -67,7 +67,7 @@ impl Histogram {
         })
     }
 
-    /// Returns the native form with its exemplars. Exemplars without a timestamp are left out. If
+    /// Returns the native form with its exemplars, the oldest first. Exemplars without a timestamp are left out. If
     /// the native form has no exemplars of its own, those of the classic buckets are used.
     pub(super) fn native_extras<'b>(&self, message: &'b [u8]) -> Result<Extras, Fault<'b>> {
         let (mut own, mut of_buckets) = (Vec::new(), Vec::new());
@@ -82,6 +82,8 @@ impl Histogram {
         }
         let mut exemplars = if own.is_empty() { of_buckets } else { own };
         exemplars.retain(|exemplar| exemplar.timestamp_ms.is_some());
+        // Clients list them by value, and a store drops each exemplar that is older than the one before it.
+        exemplars.sort_by_key(|exemplar| exemplar.timestamp_ms);
         Ok(Extras {
             histogram: Some(self.native(message)?),
             exemplars,

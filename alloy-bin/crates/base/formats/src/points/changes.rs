@@ -97,6 +97,19 @@ pub(crate) struct Extras<'a> {
     pub(crate) fields: &'a [u8],
 }
 
+impl<'a> Extras<'a> {
+    /// Removes the exemplars of a histogram from `fields`, and returns them.
+    pub(crate) fn take_exemplars_of_histogram(&mut self) -> &'a [u8] {
+        let first = Fields::whole(self.fields).next().flatten();
+        let Some(histogram) = first.filter(|_| self.has_histogram) else {
+            return &[];
+        };
+        let exemplars = &self.fields[histogram.whole.len()..];
+        self.fields = histogram.whole;
+        exemplars
+    }
+}
+
 impl Samples<'_> {
     /// Tells for each series of an earlier request whether it has a sample here. `None`: the request has other series.
     pub(crate) fn staying(&self, series: usize) -> Option<Vec<bool>> {

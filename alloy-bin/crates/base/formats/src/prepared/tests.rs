@@ -339,3 +339,71 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn every_writer_of_1_0_puts_the_exemplars_of_a_histogram_behind_it() {
+    use crate::telemetry::{HistogramCounts, NativeHistogram, ResetHint};
+
+    let histogram = NativeHistogram {
+        counts: HistogramCounts::Integer {
+            count: 2,
+            zero_count: 2,
+            positive: Vec::new(),
+            negative: Vec::new(),
+        },
+        sum: 0.0,
+        schema: 0,
+        zero_threshold: 0.1,
+        positive_spans: Vec::new(),
+        negative_spans: Vec::new(),
+        reset_hint: ResetHint::Unknown,
+        custom_values: Vec::new(),
+    };
+    let exemplars = [NOW - 2, NOW - 1].map(|time_ms| Exemplar {
+        labels: Labels::new([("trace_id", "7")]),
+        value: 0.5,
+        timestamp_ms: Some(time_ms),
+    });
+    let (series, counts) = (page("a", 3, |_| (NOW, 0.0)), [2, 0, 1]);
+    let mut batch = SampleBatch::new(0);
+    for (series, count) in series.iter().zip(counts) {
+        batch.push(series.labels.iter(), NOW, 0.0);
+        batch.add_extras(Extras {
+            histogram: Some(histogram.clone()),
+            exemplars: exemplars[..count].to_vec(),
+        });
+    }
+    let sends = Sends {
+        exemplars: true,
+        native_histograms: true,
+    };
+    let (mut first, mut second, none) = (Vec::new(), Vec::new(), Labels::new::<&str, &str>([]));
+    let encoder = RemoteWriteEncoder::new(&none).sending(sends);
+    assert_eq!(encoder.encode(batch.iter(), &mut first), 3);
+    let written = WriteRequest::decode(first.as_slice()).unwrap().timeseries;
+    let shape = written
+        .iter()
+        .map(|one| (one.histograms.len(), one.exemplars.len()));
+    assert_eq!(
+        Vec::from_iter(shape),
+        [(1, 0), (0, 2), (1, 0), (1, 0), (0, 1)]
+    );
+    assert_eq!(written[0].labels, written[1].labels);
+    assert_eq!(written[3].labels, written[4].labels);
+
+    let expected = content(&compress(&first));
+    RemoteWrite2Encoder::new(&none, sends).encode(batch.iter(), &[], &mut second);
+    let older = crate::older_remote_write(&compress(&second)).unwrap();
+    assert_eq!((&content(&older.body), older.items), (&expected, 3));
+
+    let extras = (0..3).map(|index| (index, Some(&histogram), &exemplars[..counts[index]]));
+    let (ended, extras) = (&[], extras.collect());
+    let packed = pack_samples(&[(NOW, 0.0); 3], &Changes { ended, extras });
+    let prepared = PreparedRequest::new(&bodies(&series)[0]).unwrap();
+    let made = prepared.with_samples(&packed).unwrap();
+    assert_eq!(content(&made), expected);
+    assert_eq!(
+        content(&crate::with_points(&made, &packed).unwrap()),
+        expected
+    );
+}

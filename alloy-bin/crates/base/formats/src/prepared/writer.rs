@@ -97,12 +97,15 @@ fn write_series<N: Copy + Into<u32>>(
         let (end, label_bytes) = writer.measure(start);
         if stays {
             let (index, point) = points.next()?;
-            writer.put_series(
-                start..end,
-                label_bytes,
-                *point,
-                of_samples.next_if(|extras| extras.index == index),
-            );
+            let mut extras = of_samples.next_if(|extras| extras.index == index);
+            let apart = match &mut extras {
+                Some(extras) if head.symbols == 0 => extras.take_exemplars_of_histogram(),
+                _ => &[],
+            };
+            writer.put_series(start..end, label_bytes, *point, extras);
+            if !apart.is_empty() {
+                writer.put_exemplars_apart(start..end, label_bytes, apart);
+            }
         }
         start = end;
     }
@@ -214,6 +217,20 @@ impl<'a, N: Copy + Into<u32>> Writer<'a, N> {
         if let Some(extras) = extras {
             self.block.literal(extras.fields);
         }
+    }
+
+    /// Writes the labels of the last series again, with the exemplars of its histogram. `remote_write.rs` has the reason.
+    #[cold]
+    fn put_exemplars_apart(&mut self, indices: Range<usize>, label_bytes: usize, exemplars: &[u8]) {
+        let length = (label_bytes + exemplars.len()) as u64;
+        self.block
+            .word(tagged_varint(self.tag, length, varint_len(length)));
+        for index in indices {
+            let written = self.parts[part(self.number(index))];
+            self.block
+                .copy(written.position as usize, written.length as usize);
+        }
+        self.block.literal(exemplars);
     }
 
     /// Writes the tag and the length of the series at this index. Returns the index of the series that they are copied from.

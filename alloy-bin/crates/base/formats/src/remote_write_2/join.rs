@@ -143,18 +143,13 @@ pub fn older_remote_write(block: &[u8]) -> Option<Part> {
     let plain = decompress(block)?;
     let mut symbols = Vec::new();
     let mut items = 0;
-    let (mut older, mut message) = (Vec::new(), Vec::new());
+    let mut older = Vec::new();
     for field in Fields::whole(&plain) {
         let field = field?;
         match field.number {
             request::SYMBOLS => symbols.push(field.content()?),
             request::TIMESERIES => {
-                message.clear();
-                let kept = put_older_series(&mut message, field.content()?, &symbols)?;
-                items += kept;
-                if kept > 0 {
-                    put_bytes(&mut older, remote_write::REQUEST_TIMESERIES, &message);
-                }
+                items += put_older_series(&mut older, field.content()?, &symbols)?;
             }
             _ => return None,
         }
@@ -165,20 +160,28 @@ pub fn older_remote_write(block: &[u8]) -> Option<Part> {
     })
 }
 
-/// Writes a series in the 1.0 format and returns the number of its samples.
-fn put_older_series(out: &mut Vec<u8>, series: &[u8], symbols: &[&[u8]]) -> Option<u32> {
-    let mut items = 0;
+/// Adds a series to a 1.0 request and returns the number of its samples.
+fn put_older_series(request: &mut Vec<u8>, series: &[u8], symbols: &[&[u8]]) -> Option<u32> {
+    let (mut labels, mut values, mut exemplars) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut items, mut has_histograms) = (0, false);
     for field in Fields::whole(series) {
         let field = field?;
         match field.number {
-            time_series::LABELS_REFS => put_labels(out, field.content()?, symbols)?,
+            time_series::LABELS_REFS => put_labels(&mut labels, field.content()?, symbols)?,
             time_series::SAMPLES => {
                 items += 1;
-                out.extend_from_slice(field.whole);
+                values.extend_from_slice(field.whole);
             }
-            time_series::HISTOGRAMS if !histogram::has_custom_buckets(field.content()?) => {
-                items += 1;
-                put_bytes(out, remote_write::SERIES_HISTOGRAMS, field.content()?);
+            time_series::HISTOGRAMS => {
+                has_histograms = true;
+                if !histogram::has_custom_buckets(field.content()?) {
+                    items += 1;
+                    put_bytes(
+                        &mut values,
+                        remote_write::SERIES_HISTOGRAMS,
+                        field.content()?,
+                    );
+                }
             }
             time_series::EXEMPLARS => {
                 let mut exemplar = Vec::new();
@@ -191,10 +194,21 @@ fn put_older_series(out: &mut Vec<u8>, series: &[u8], symbols: &[&[u8]]) -> Opti
                         _ => exemplar.extend_from_slice(field.whole),
                     }
                 }
-                put_bytes(out, remote_write::SERIES_EXEMPLARS, &exemplar);
+                put_bytes(&mut exemplars, remote_write::SERIES_EXEMPLARS, &exemplar);
             }
             _ => {}
         }
+    }
+    if items == 0 {
+        return Some(0);
+    }
+    // The exemplars of histograms follow apart. `remote_write.rs` has the reason.
+    if !has_histograms {
+        values.append(&mut exemplars);
+    }
+    for fields in [values, exemplars].iter().filter(|one| !one.is_empty()) {
+        let series = [labels.as_slice(), fields].concat();
+        put_bytes(request, remote_write::REQUEST_TIMESERIES, &series);
     }
     Some(items)
 }
