@@ -69,6 +69,10 @@ impl<'g> Jobs<'g> {
         let own_rules = Rules::take(&mut job, "relabel_configs");
         let mut rules = self.global.target_rules.followed_by(&own_rules);
         self.shards.remove(&mut rules);
+        vmagent::report_own_labels(entry, &rules);
+        let external = self.global.external_labels.iter();
+        let external: Vec<&str> = external.map(|(name, _)| name.as_str()).collect();
+        vmagent::report_replaced_labels(entry, &rules, &external);
         let targets = targets(&mut job, &rules, name, pace, output);
         let mut scrape = output.component("prometheus.scrape", name, entry.place());
         scrape.set("job_name", text(entry, name));

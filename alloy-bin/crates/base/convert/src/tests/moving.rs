@@ -256,3 +256,55 @@ fn rules_of_vmagent_without_an_equivalent_are_errors() {
         check_message(Vmagent, &original, "Error 4: ");
     }
 }
+
+#[test]
+fn labels_that_only_vmagent_knows_are_reported() {
+    let rule = |rule: &str| format!("relabel_configs: [{rule}]");
+    let mut jobs = Vec::new();
+    for label in ["__tenant_id__", "__series_limit__", "__sample_limit__"] {
+        let fixed = format!("static_configs: [{{targets: ['a:1'], labels: {{{label}: 7}}}}]");
+        let set = format!("{{source_labels: [a], target_label: {label}}}");
+        let mapped = format!("{{action: labelmap, regex: a, replacement: {label}}}");
+        let message = format!("4: the label {label} is a setting only in vmagent");
+        jobs.extend([fixed, rule(&set), rule(&mapped)].map(|job| (job, message.clone())));
+    }
+    for label in [
+        "__meta_consul_tagpresent_a",
+        "__meta_nomad_tag_a",
+        "__meta_kubernetes_service_type",
+    ] {
+        for read in [
+            format!("{{action: keep, source_labels: [{label}], regex: b}}"),
+            format!("{{action: keep, if: '{{{label}=\"b\"}}'}}"),
+            format!("{{action: labelmap, regex: '{label}(.*)'}}"),
+        ] {
+            let job = rule(&read) + "\n  kubernetes_sd_configs: [{role: endpointslice}]";
+            jobs.push((job, format!("4: only vmagent discovers the label {label}")));
+        }
+    }
+    for (job, message) in jobs {
+        let original = prometheus_job(&job);
+        check_message(Vmagent, &original, &format!("Error {message}"));
+        check_message(Prometheus, &original, &format!("Warning {message}"));
+    }
+    for job in [
+        rule(
+            "{action: keep, source_labels: [__meta_consul_tags, __meta_consul_tagged_address_lan]}",
+        ),
+        rule("{action: keep, source_labels: [__meta_kubernetes_service_type]}")
+            + "\n  kubernetes_sd_configs: [{role: service}]",
+        rule(
+            "{target_label: __meta_consul_tag_a}, {action: keep, source_labels: [__meta_consul_tag_a]}",
+        ),
+    ] {
+        with_messages(converted(Vmagent, "", &prometheus_job(&job)), &[]);
+    }
+}
+
+#[test]
+fn a_label_that_vmagent_replaces_by_an_external_one_gets_a_warning() {
+    let original = prometheus_job("static_configs: [{targets: ['a:1'], labels: {site: us}}]")
+        + "global: {external_labels: {site: eu}}";
+    check_message(Vmagent, &original, "Warning 4: the label site keeps");
+    with_messages(converted(Prometheus, "", &original), &[]);
+}
