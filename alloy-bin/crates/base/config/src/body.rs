@@ -350,6 +350,17 @@ impl<'a> Body<'a> {
         attributes(self.statements, name).next().is_some()
     }
 
+    /// Returns true if the attribute is set, but its reader got the default, because the value is invalid or not known yet.
+    #[doc(hidden)]
+    pub fn is_unread(&self, name: &str) -> bool {
+        let Some(attribute) = attributes(self.statements, name).next() else {
+            return false;
+        };
+        let value = attribute.value.span;
+        let is_inside = |found: &Diagnostic| (value.start..value.end).contains(&found.span.start);
+        self.is_unknown(name) || self.diagnostics.iter().any(is_inside)
+    }
+
     /// Returns true if the body contains this block.
     pub fn has_block(&self, name: &str) -> bool {
         self.statements

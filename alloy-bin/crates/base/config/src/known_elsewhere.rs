@@ -133,6 +133,11 @@ const INSTEAD: &[(&str, &str)] = &[
         "run an OpenTelemetry Collector with this processor, and send OTLP to it",
     ),
     (
+        "otelcol.processor.deltatocumulative",
+        "remove it before otelcol.exporter.prometheus, which adds up deltas by itself. For other exporters, run an \
+         OpenTelemetry Collector with this processor, and send OTLP to it",
+    ),
+    (
         "otelcol.receiver",
         "run an OpenTelemetry Collector with this receiver, and let it send OTLP to otelcol.receiver.otlp",
     ),

@@ -169,18 +169,26 @@ fn check_and_format(written: &Text, check: Check<'_>, findings: &Findings) -> Op
     let (sources, diagnostics) = check(written.as_str());
     for diagnostic in diagnostics {
         let origin = written.origin(sources.location(diagnostic.span).line);
+        let mut message = diagnostic
+            .message
+            .lines()
+            .next()
+            .unwrap_or_default()
+            .to_owned();
         let (level, hint) = match diagnostic.severity {
             Severity::Warning => (Level::Warning, diagnostic.hint),
             // The agent may run with other variables than the converter.
             Severity::Error if origin.has_variables => {
+                message = format!(
+                    "this line needs its variables. With those of the converter, {message}"
+                );
                 let hint = "set the variables of this line where the agent runs";
                 (Level::Warning, Some(hint.to_owned()))
             }
             Severity::Error => (Level::Fatal, diagnostic.hint),
         };
         let hint = hint.unwrap_or_default();
-        let message = diagnostic.message.lines().next().unwrap_or_default();
-        findings.add(level, origin.place, message, &hint);
+        findings.add(level, origin.place, &message, &hint);
     }
     if findings.has(Level::Fatal) {
         return None;

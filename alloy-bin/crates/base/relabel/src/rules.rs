@@ -191,6 +191,10 @@ impl Rule {
             pattern,
             names,
         };
+        // The other checks would speak of the default action.
+        if body.is_unread("action") {
+            return rule;
+        }
         if let Some((attribute, problem)) = rule.problem() {
             body.error_at(attribute, problem);
         } else if action == Action::Replace && !target.contains('$') && !names.have(&target) {

@@ -285,6 +285,13 @@ fn many_labels_at_once() {
 }
 
 #[test]
+fn a_misspelt_action_is_the_only_error_of_its_rule() {
+    let error = rules(&[r#"action = "drop.""#]).expect_err("no such action");
+    assert!(error.contains("expected one of"), "{error}");
+    assert!(!error.contains("works on one label"), "{error}");
+}
+
+#[test]
 fn what_prometheus_refuses_is_refused() {
     let check = |body: &str, expected: &str| {
         let error = rules(&[body]).expect_err(body);
