@@ -223,16 +223,6 @@ impl Claims {
         }
     }
 
-    /// Notes that the file is no longer at the path, and is delivered up to this position.
-    pub(super) fn note_end(&self, position: Position) {
-        if let Some(entry) = self.lock().get_mut(&(position.identity.inode, self.stream))
-            && entry.reader == self.path
-            && entry.content.is_some()
-        {
-            self.end_content(entry, position);
-        }
-    }
-
     fn end_content(&self, entry: &mut Entry, position: Position) {
         let listed = entry.content.take();
         if listed.is_some() || self.has_content(&position) {

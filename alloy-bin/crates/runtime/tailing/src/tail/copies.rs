@@ -1,7 +1,7 @@
 //! A copy has the position of its original, so `copytruncate` within a glob doubles nothing.
 //!
-//! Different files may have equal bytes. So a file counts as a copy only if it is named after the original, and the
-//! original has lost these bytes since the file was written. While the original still has them, the file waits for a
+//! Different files may have equal bytes. So a file counts as a copy only if it has a rotated name of the original, and
+//! the original was truncated since the file was written. While the original still has them, the file waits for a
 //! limited time. In any doubt it is read from its beginning.
 
 use std::io;
@@ -15,17 +15,13 @@ use crate::content::{Content, Opened};
 use crate::disk::Seen;
 use crate::follower::Follower;
 use crate::originals::{End, Original};
-use crate::rotated::Listing;
 use crate::rotated_name::RotatedName;
 use crate::{Fingerprint, Position};
 
 /// The wait of a copy with a rotated name for the truncation of its original. logrotate syncs the copy in between.
 const TRUNCATION_WAIT: Duration = Duration::from_secs(60);
 
-/// The wait of any other copy for the removal of its original.
-const REMOVAL_WAIT: Duration = Duration::from_secs(5);
-
-/// The wait for the last position of an original that is gone. Its tail may wait for the receivers.
+/// The wait for the last position of an original that was truncated. Its tail may wait for the receivers.
 const READER_WAIT: Duration = Duration::from_secs(300);
 
 /// A wait begins again when the copy grows, but lasts at most this many times as long.
@@ -48,21 +44,12 @@ pub(super) struct CopyWait {
     is_over: bool,
 }
 
-/// The way in which a file is named after another one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Naming {
-    /// As by rotation, in the same folder or one below it: `app.log.1`, `old/app-20260101.log`.
-    Rotated,
-    /// As by hand, below the same folder or with a suffix: `archive/app.log`, `app.log.bak`.
-    Similar,
-}
-
 /// The relation of a file to one original.
 enum Relation {
     None,
     /// The original still has all bytes of the file.
-    Contained(Naming),
-    /// The original is gone, but its last position is not known yet.
+    Contained,
+    /// The original was truncated, but its last position is not known yet.
     Unknown,
     /// The file is a copy, whose bytes before this position are delivered.
     Copy(Position),
@@ -70,7 +57,6 @@ enum Relation {
 
 /// The file that may be a copy.
 struct Candidate<'a> {
-    path: &'a Path,
     open: &'a mut Open,
     seen: Seen,
     created_ns: i64,
@@ -97,9 +83,9 @@ impl Tail {
             return Ok(());
         }
         let path = &*self.claims.path;
-        let is_named_after = |original: &Path| Naming::of(path, original).is_some();
+        let is_named_after = |original: &Path| is_rotated_from(path, original);
         let originals = self.claims.originals(&open.head, is_named_after);
-        let Some(position) = Candidate::new(path, open, seen, &originals).compare(originals) else {
+        let Some(position) = Candidate::new(open, seen, &originals).compare(originals) else {
             return Ok(());
         };
         tracing::info!(path = %path.display(), offset = position.offset, "file is a copy, reading on where its original was");
@@ -120,11 +106,10 @@ impl Tail {
 }
 
 impl<'a> Candidate<'a> {
-    fn new(path: &'a Path, open: &'a mut Open, seen: Seen, originals: &[Original]) -> Self {
+    fn new(open: &'a mut Open, seen: Seen, originals: &[Original]) -> Self {
         // Hardly any file has an original, so the system call is saved.
         let created = originals.first().and_then(|_| open.content.created());
         Candidate {
-            path,
             open,
             seen,
             created_ns: unix_ns(created.unwrap_or(seen.modified)),
@@ -139,11 +124,10 @@ impl<'a> Candidate<'a> {
         for original in originals.iter().take(ORIGINALS_MAX) {
             let wait = match self.relation(original).unwrap_or(Relation::None) {
                 Relation::None => continue,
-                Relation::Contained(Naming::Rotated) => {
+                Relation::Contained => {
                     contained_in = Some((original.inode, self.seen.size));
                     TRUNCATION_WAIT
                 }
-                Relation::Contained(Naming::Similar) => REMOVAL_WAIT,
                 Relation::Unknown => READER_WAIT,
                 Relation::Copy(position) => {
                     self.open.copy_wait = None;
@@ -181,11 +165,7 @@ impl<'a> Candidate<'a> {
         // A copy is complete before its original ends.
         let written_ns = self.created_ns.max(unix_ns(self.seen.modified));
         let has_outlived = |end: End| written_ns > end.noticed_ns;
-        if original.inode == self.seen.identity.inode || original.end.is_some_and(has_outlived) {
-            return false;
-        }
-        Naming::of(self.path, &original.path) == Some(Naming::Rotated)
-            || self.is_later_than(original) && self.seen.size >= Fingerprint::BYTES_MAX as u64
+        original.inode != self.seen.identity.inode && !original.end.is_some_and(has_outlived)
     }
 
     /// Returns true if the file was created when the original had its first bytes already.
@@ -194,19 +174,13 @@ impl<'a> Candidate<'a> {
     }
 
     fn relation(&mut self, original: &Original) -> io::Result<Relation> {
-        let Some(naming) = Naming::of(self.path, &original.path) else {
+        let mut opened = Opened::open(&original.path, None)?;
+        if opened.seen.identity.inode != original.inode {
             return Ok(Relation::None);
-        };
-        let mut at_path = match Opened::open(&original.path, None) {
-            Ok(opened) => Some(opened).filter(|one| one.seen.identity.inode == original.inode),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            Err(error) => return Err(error),
-        };
-        if let Some(opened) = &mut at_path
-            && has_content(opened, original)?
-        {
-            if self.is_contained_in(opened)? {
-                return Ok(Relation::Contained(naming));
+        }
+        if has_content(&mut opened, original)? {
+            if self.is_contained_in(&mut opened)? {
+                return Ok(Relation::Contained);
             }
             // The original may have been truncated during the comparison.
             opened.head = opened.content.read_head()?;
@@ -217,18 +191,11 @@ impl<'a> Candidate<'a> {
         let Some(End { position, .. }) = original.end else {
             return Ok(Relation::Unknown);
         };
-        let is_copytruncate = naming == Naming::Rotated && at_path.is_some();
-        if is_copytruncate && self.ends_before(original, &position) {
+        if self.ends_before(original, &position) {
             return Ok(Relation::Copy(self.end(&position)));
         }
-        let is_long = position.offset >= Fingerprint::BYTES_MAX as u64;
-        let is_moved = || is_long && self.is_later_than(original);
-        let is_copy = (is_copytruncate || is_moved())
-            && self
-                .open
-                .content
-                .holds(&self.seen, &self.open.head, &position)?
-            && (at_path.is_some() || !is_renamed(original));
+        let Open { content, head, .. } = &mut *self.open;
+        let is_copy = content.holds(&self.seen, head, &position)?;
         Ok(if is_copy {
             Relation::Copy(position)
         } else {
@@ -275,53 +242,20 @@ fn has_content(opened: &mut Opened, original: &Original) -> io::Result<bool> {
     }
 }
 
-/// Returns true if the original may still be in its folder, under another name.
-fn is_renamed(original: &Original) -> bool {
-    let place = [original.path.to_path_buf()];
-    let Ok(files) = Listing::read(&place, original.inode).and_then(|listing| listing.files())
-    else {
-        return true;
-    };
-    let has_it = |path| has_content(&mut Opened::open(path, None)?, original);
-    files
-        .iter()
-        .any(|file| file.inode == original.inode && has_it(&file.path).unwrap_or(true))
-}
-
 fn unix_ns(time: SystemTime) -> i64 {
     let since = time.duration_since(SystemTime::UNIX_EPOCH);
     i64::try_from(since.unwrap_or_default().as_nanos()).unwrap_or(i64::MAX)
 }
 
-impl Naming {
-    /// Returns `None` unless the name of `path` has the stem of `original` as a word, and then its extension.
-    fn of(path: &Path, original: &Path) -> Option<Self> {
-        let (name, of_original) = (path.file_name()?.to_str()?, original.file_name()?.to_str()?);
-        let (stem, extension) = match of_original.rfind('.') {
-            Some(dot) if dot > 0 => of_original.split_at(dot),
-            _ => (of_original, ""),
-        };
-        let (before, behind) = name.split_once(stem)?;
-        let is_near = || {
-            path.ancestors()
-                .skip(1)
-                .take(2)
-                .any(|folder| Some(folder) == original.parent())
-        };
-        if RotatedName::parse(of_original, name).is_some_and(|name| name.is_certain()) && is_near()
-        {
-            return Some(Naming::Rotated);
-        }
-        let is_word =
-            !before.ends_with(char::is_alphanumeric) && !behind.starts_with(char::is_alphanumeric);
-        // `app-2.log` beside `app.log`, and `app.log` in another program's folder, are usual names of other logs.
-        let is_in_place = if path.parent() == original.parent() {
-            name.starts_with(of_original) && path != original
-        } else {
-            path.starts_with(original.parent()?)
-        };
-        (is_word && behind.contains(extension) && is_in_place).then_some(Naming::Similar)
-    }
+/// Returns true if `path` has a rotated name of `original`, in the same folder or one below it.
+fn is_rotated_from(path: &Path, original: &Path) -> bool {
+    let names = [original, path].map(|one| one.file_name().and_then(|name| name.to_str()));
+    let [Some(of_original), Some(name)] = names else {
+        return false;
+    };
+    let mut folders = path.ancestors().skip(1).take(2);
+    RotatedName::parse(of_original, name).is_some_and(|name| name.is_certain())
+        && folders.any(|folder| Some(folder) == original.parent())
 }
 
 #[cfg(test)]
@@ -331,25 +265,21 @@ mod tests {
     #[test]
     fn a_copy_is_named_after_its_original() {
         let check = |path: &str, original: &str, expected| {
-            let naming = Naming::of(Path::new(path), Path::new(original));
-            assert_eq!(naming, expected, "{path} after {original}");
+            let is_rotated = is_rotated_from(Path::new(path), Path::new(original));
+            assert_eq!(is_rotated, expected, "{path} after {original}");
         };
-        check("/a/app.log.1", "/a/app.log", Some(Naming::Rotated));
-        check(
-            "/a/old/app-20260101.log",
-            "/a/app.log",
-            Some(Naming::Rotated),
-        );
-        check("/a/syslog.1", "/a/syslog", Some(Naming::Rotated));
-        check("/a/old/app.log", "/a/app.log", Some(Naming::Similar));
-        check("/b/app.log.1", "/a/app.log", None);
-        check("/b/app.log", "/a/app.log", None);
-        check("/a/app-2.log", "/a/app.log", None);
-        check("/a/app.log.bak", "/a/app.log", Some(Naming::Similar));
-        check("/a/app.log", "/a/app.log", None);
-        check("/a/app.log", "/a/app.log.1", None);
-        check("/a/app.log.2", "/a/app.log.1", None);
-        check("/a/job-10.log", "/a/job-1.log", None);
-        check("/a/report-0102.log", "/a/report-0101.log", None);
+        check("/a/app.log.1", "/a/app.log", true);
+        check("/a/old/app-20260101.log", "/a/app.log", true);
+        check("/a/syslog.1", "/a/syslog", true);
+        check("/a/old/app.log", "/a/app.log", false);
+        check("/b/app.log.1", "/a/app.log", false);
+        check("/b/app.log", "/a/app.log", false);
+        check("/a/app-2.log", "/a/app.log", false);
+        check("/a/app.log.bak", "/a/app.log", false);
+        check("/a/app.log", "/a/app.log", false);
+        check("/a/app.log", "/a/app.log.1", false);
+        check("/a/app.log.2", "/a/app.log.1", false);
+        check("/a/job-10.log", "/a/job-1.log", false);
+        check("/a/report-0102.log", "/a/report-0101.log", false);
     }
 }

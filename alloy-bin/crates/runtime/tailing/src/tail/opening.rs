@@ -80,7 +80,6 @@ impl Tail {
         if seen.is_some_and(|seen| seen.identity == position.identity) {
             return Ok(false);
         }
-        self.claims.note_end(position);
         let Some(seen) = seen else {
             return Ok(false);
         };

@@ -135,20 +135,12 @@ async fn the_copy_of_a_quiet_file_keeps_its_position_when_it_is_rotated_again() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_file_that_is_copied_to_an_archive_and_removed_is_read_once() {
-    for name in ["logs/archive/app.log", "logs/archive/app-old.log"] {
-        for wait_s in [0, 3] {
-            let (world, running) = World::with_original(&text(0..200)).await;
-            world.append("logs/app.log", &text(200..203));
-            world.copy(name);
-            if wait_s > 0 {
-                pass(wait_s).await;
-            }
-            world.remove("logs/app.log");
-            pass(3).await;
-            world.append("logs/app.log", &text(203..205));
-            world.assert_all(running, &text(0..205)).await;
-        }
+async fn a_file_that_resembles_a_removed_one_is_read_whole() {
+    for name in ["logs/archive/app.log", "logs/app.log.bak"] {
+        let (world, running) = World::with_original(&text(0..200)).await;
+        world.copy(name);
+        world.remove("logs/app.log");
+        world.assert_all(running, &text(0..200).repeat(2)).await;
     }
 }
 
@@ -172,7 +164,7 @@ async fn a_file_with_the_content_of_one_that_stays_is_read() {
     for (lines, name, within_s) in [
         (1, "logs/archive/app.log", 2),
         (200, "logs/b.log", 2),
-        (200, "logs/archive/app.log", 8),
+        (200, "logs/archive/app.log", 2),
         (1, "logs/app.log.1", 65),
     ] {
         let (world, running) = World::with_original(&text(0..lines)).await;
