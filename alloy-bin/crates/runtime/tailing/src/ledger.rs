@@ -12,7 +12,7 @@ use std::time::SystemTime;
 
 use super::Position;
 use super::given_up::GivenUp;
-use super::originals::{self, Original, Originals};
+use super::originals::{self, End, Original, Originals};
 use alloy_component::files::text_to_path;
 use alloy_formats::telemetry::Labels;
 use alloy_system::now_ns;
@@ -195,6 +195,13 @@ impl Claims {
             })
     }
 
+    /// Returns true if the tail of another path reads the file now.
+    pub(super) fn is_held(&self, inode: u64) -> bool {
+        let files = self.lock();
+        let entry = files.get(&(inode, self.stream));
+        entry.is_some_and(|entry| entry.reader != self.path && entry.left_at.is_none())
+    }
+
     /// Returns the time of creation of the file that had this inode when a tail last opened it.
     pub(super) fn birth(&self, inode: u64) -> Option<NonZeroU64> {
         self.lock().get(&(inode, self.stream))?.birth
@@ -223,12 +230,13 @@ impl Claims {
         }
     }
 
-    fn end_content(&self, entry: &mut Entry, position: Position) {
+    fn end_content(&self, entry: &mut Entry, end: End) {
+        let position = end.position;
         let listed = entry.content.take();
         if listed.is_some() || self.has_content(&position) {
             let hash = listed.map_or(position.fingerprint.hash, NonZeroU64::get);
             let key = (self.stream, hash, position.identity.inode);
-            lock(&self.ledger.originals).end(key, &self.path, position, now_ns());
+            lock(&self.ledger.originals).end(key, &self.path, end);
         }
     }
 
@@ -320,7 +328,7 @@ impl Claims {
         let is_unread = |entry: &Entry| entry.left_at.as_ref().is_some_and(|at| at.offset == 0);
         if files.get(&key).is_none_or(is_unread) {
             let mut entry = self.reading();
-            self.end_content(&mut entry, position);
+            self.end_content(&mut entry, End::now(position));
             entry.left_at = Some(Box::new(position));
             files.insert(key, entry);
         }
@@ -338,8 +346,21 @@ impl Claims {
         }
     }
 
+    /// Records that the file was truncated when it was delivered up to this position.
+    pub(super) fn leave_truncated(&self, position: Position) {
+        self.leave_at(End {
+            is_truncation: true,
+            ..End::now(position)
+        });
+    }
+
     /// Records that this tail no longer reads the file.
     pub(super) fn leave(&self, position: Position) {
+        self.leave_at(End::now(position));
+    }
+
+    fn leave_at(&self, end: End) {
+        let position = end.position;
         let mut files = self.lock();
         let key = (position.identity.inode, self.stream);
         let Some(entry) = files
@@ -351,7 +372,7 @@ impl Claims {
         if entry.left_at.as_deref() == Some(&position) {
             return;
         }
-        self.end_content(entry, position);
+        self.end_content(entry, end);
         entry.left_at = Some(Box::new(position));
         if files.len() > LEFT_MAX
             && files

@@ -75,6 +75,8 @@ pub(super) struct Search<'a> {
     pub(super) open: Option<&'a Content>,
     /// The [`Content::birth`] of the file of the position, if that is known.
     pub(super) birth: Option<NonZeroU64>,
+    /// True if the file at the path was seen truncated since the position. Then only a copy can have the position.
+    pub(super) is_truncated: bool,
 }
 
 impl Search<'_> {
@@ -112,8 +114,8 @@ impl Search<'_> {
             opened => Some(opened?),
         };
         let has_its_content = match &mut at_path {
-            Some(opened) => opened.holds(position)?,
-            None => false,
+            Some(opened) if !self.is_truncated => opened.holds(position)?,
+            _ => false,
         };
         let inode_at_path = at_path.as_ref().map(|opened| opened.seen.identity.inode);
         if has_its_content && inode_at_path == Some(position.identity.inode) {
@@ -144,13 +146,18 @@ impl Search<'_> {
         let is_other =
             self.open.is_some_and(Content::has_name) && position.offset <= READ_AGAIN_BYTES;
         if found.is_none() && !is_other && position.fingerprint.bytes > 0 {
-            if has_its_content && position.fingerprint.bytes >= FINGERPRINT_ALONE_BYTES {
-                listing.confirm()?;
-                return Ok(Located::at_path(at_path));
+            // The file may be a copy, or a compressed copy. If a program repeats its text, several files have the
+            // position. The first one that was written after it is used, so that the others are read whole.
+            if let Some(time) = position.read_at() {
+                found = first_that_holds(position, rotated::written_after(time, others.clone()))?;
             }
-            // The file may be a copy, or a compressed copy. If several files begin like it, the
-            // newest one is used.
-            found = first_that_holds(position, rotated::newest_first(others))?;
+            if found.is_none() {
+                if has_its_content && position.fingerprint.bytes >= FINGERPRINT_ALONE_BYTES {
+                    listing.confirm()?;
+                    return Ok(Located::at_path(at_path));
+                }
+                found = first_that_holds(position, rotated::newest_first(others))?;
+            }
         }
         if found.is_none() && at_path.is_some() && position.fingerprint.bytes > 0 {
             found = self.locate_below(&places, is_other, &mut rotated)?;

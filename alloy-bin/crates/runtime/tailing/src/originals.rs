@@ -49,6 +49,19 @@ pub(super) struct End {
     pub(super) position: Position,
     /// The time at which the end was noticed.
     pub(super) noticed_ns: i64,
+    /// True if the file was seen truncated. Whatever it has now is other content.
+    pub(super) is_truncation: bool,
+}
+
+impl End {
+    /// Returns an end that is noticed now, for any reason.
+    pub(super) fn now(position: Position) -> Self {
+        End {
+            position,
+            noticed_ns: alloy_system::now_ns(),
+            is_truncation: false,
+        }
+    }
 }
 
 /// A file that begins like another one.
@@ -77,21 +90,18 @@ impl Originals {
         self.read.insert(key, Known::new(path, position, now_ns));
     }
 
-    /// Notes that the content of a file has ended at this position. If that is known, only the position changes.
-    pub(super) fn end(&mut self, key: Key, path: &Arc<Path>, position: Position, now_ns: i64) {
+    /// Notes that the content of a file has ended. If that is known, only the position changes.
+    pub(super) fn end(&mut self, key: Key, path: &Arc<Path>, end: End) {
+        let (position, now_ns) = (end.position, end.noticed_ns);
         let known = self.read.remove(&key);
-        if let (None, Some((_, end))) = (&known, self.ended.get_mut(&key)) {
-            end.position = position;
+        if let (None, Some((_, before))) = (&known, self.ended.get_mut(&key)) {
+            before.position = position;
             return;
         }
         if self.ended.len() >= (2 * self.ended_kept).clamp(*ENDED.start(), *ENDED.end()) {
             self.remove_old(now_ns);
         }
         let known = known.unwrap_or_else(|| Known::new(path, &position, now_ns));
-        let end = End {
-            position,
-            noticed_ns: now_ns,
-        };
         self.ended.insert(key, (known, Box::new(end)));
     }
 

@@ -85,6 +85,18 @@ impl Position {
         self.offset == 0 && self.intent.is_none() && self.fingerprint.bytes < DISTINCT_BYTES
     }
 
+    /// Returns this position for content that is gone. No file has it, not even one that gets the same bytes again.
+    pub(super) fn ended(self) -> Self {
+        let fingerprint = Fingerprint {
+            hash: 0,
+            ..self.fingerprint
+        };
+        Position {
+            fingerprint,
+            ..self
+        }
+    }
+
     /// Returns the time at which the last line before the position was read, or `None` if no line was read.
     pub(super) fn read_at(&self) -> Option<SystemTime> {
         let ns = u64::try_from(self.last_ns).ok().filter(|ns| *ns > 0)?;

@@ -237,7 +237,7 @@ impl<'a> Candidate<'a> {
 /// Returns true if the file still has the bytes that were delivered of the original.
 fn has_content(opened: &mut Opened, original: &Original) -> io::Result<bool> {
     match &original.end {
-        Some(end) => opened.holds(&end.position),
+        Some(end) => Ok(!end.is_truncation && opened.holds(&end.position)?),
         None => Ok(original.fingerprint.matches(&opened.head)),
     }
 }

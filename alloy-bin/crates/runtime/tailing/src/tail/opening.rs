@@ -19,17 +19,7 @@ impl Tail {
     pub(super) fn open_next(&mut self) -> io::Result<()> {
         if self.pending.waiting.is_empty() {
             match self.state.begin() {
-                Begin::At(position) => {
-                    let mut located = self.locate_closed(&position)?;
-                    if let Some(file) = located.file.take() {
-                        if *file.path != *self.claims.path {
-                            tracing::info!(path = %self.claims.path.display(), rotated = %file.path.display(),
-                                "reading the rest of a rotated file");
-                        }
-                        self.pending.waiting.push_back((file, Begin::At(position)));
-                    }
-                    self.wait_for(located, position.last_ns);
-                }
+                Begin::At(position) => self.queue_files_from(position)?,
                 begin => {
                     let opened = Opened::open(&self.claims.path, self.reading.format)?;
                     self.pending.waiting.push_back((opened, begin));
@@ -41,6 +31,9 @@ impl Tail {
         while let Some((opened, begin)) = self.pending.waiting.pop_front() {
             if let Some(open) = self.start(opened, begin)? {
                 self.state = State::Open(open);
+                if self.pending.truncated.is_some() {
+                    self.pending.truncated = None;
+                }
                 break;
             }
         }
@@ -50,6 +43,55 @@ impl Tail {
             self.pending.waiting = VecDeque::new();
         }
         Ok(())
+    }
+
+    /// Puts the file of the position into the queue, and those that follow it.
+    fn queue_files_from(&mut self, mut position: Position) -> io::Result<()> {
+        let mut located = self.locate_closed(&position)?;
+        let is_truncated = self.is_truncated(&position, &located);
+        if is_truncated {
+            position = self.end_at_truncation(position, located.file.as_ref());
+        }
+        if let Some(file) = located.file.take() {
+            let is_rotated = *file.path != *self.claims.path;
+            // Waiting for the tail of the copy would mean a search at each look, as long as the file is empty.
+            if is_truncated && is_rotated && self.claims.is_held(file.seen.identity.inode) {
+                self.wait_for(located, position.last_ns);
+                return Ok(());
+            }
+            if is_rotated && file.content.size(&file.seen) > position.offset {
+                tracing::info!(path = %self.claims.path.display(), rotated = %file.path.display(),
+                    "reading the rest of a rotated file");
+            }
+            self.pending.waiting.push_back((file, Begin::At(position)));
+        }
+        self.wait_for(located, position.last_ns);
+        Ok(())
+    }
+
+    /// Returns true if the file of the position was seen truncated, or is still at the path without the position.
+    fn is_truncated(&self, position: &Position, located: &Located) -> bool {
+        let is_same = |file: &Opened| {
+            *file.path == *self.claims.path && file.seen.identity.inode == position.identity.inode
+        };
+        self.pending.truncated == Some(*position) || located.newer.back().is_some_and(is_same)
+    }
+
+    /// Moves the position into the copy of a truncated file, or ends it if there is none. Returns the new position.
+    ///
+    /// IMPORTANT: the program may write the same text again. The old position would fit it, also after a restart.
+    fn end_at_truncation(&mut self, position: Position, copy: Option<&Opened>) -> Position {
+        let moved = match copy {
+            Some(copy) => Position {
+                identity: copy.seen.identity,
+                ..position
+            },
+            None => position.ended(),
+        };
+        self.state = State::Closed(Begin::At(moved));
+        self.pending.truncated = Some(moved);
+        self.is_reported &= moved == position;
+        moved
     }
 
     /// Finds the file of that position while none is open. If it is gone, the ledger learns that: a copy may continue
@@ -165,6 +207,7 @@ impl Tail {
                 .claims
                 .birth(position.identity.inode)
                 .filter(|_| open.is_none()),
+            is_truncated: self.pending.truncated == Some(*position),
         };
         let mut located = search.locate()?;
         // A late line makes an old file look new.

@@ -28,6 +28,8 @@ pub(super) struct Parts {
     /// Batches that another member may have sent already. They are repeated unchanged: each has a
     /// position and an intent.
     pub(super) repeats: VecDeque<Position>,
+    /// The position at which the open file was seen truncated, until the next file is open.
+    pub(super) truncated: Option<Position>,
     /// True once the log reports that NUL bytes are left out.
     pub(super) are_nuls_said: bool,
     /// This is raised while the bytes of the file give no lines.
@@ -56,6 +58,7 @@ static NONE: Parts = Parts {
     lingering: None,
     lingerer: None,
     repeats: VecDeque::new(),
+    truncated: None,
     are_nuls_said: false,
     not_text: None,
 };
@@ -74,13 +77,14 @@ impl Pending {
             lingering,
             lingerer,
             repeats,
+            truncated,
             are_nuls_said,
             not_text,
         } = &**self;
         let has_work =
             !waiting.is_empty() || !repeats.is_empty() || continuation.is_some() || empty.is_some();
         let lingers = lingering.is_some() || lingerer.is_some();
-        if !has_work && !lingers && !are_nuls_said && not_text.is_none() {
+        if !has_work && !lingers && !are_nuls_said && not_text.is_none() && truncated.is_none() {
             self.0 = None;
         }
     }

@@ -10,7 +10,6 @@ use super::{Begin, Open, State, Tail};
 use crate::content::Content;
 use crate::disk::Seen;
 use crate::follower::{Chunk, Ending, Growth};
-use crate::position::DISTINCT_BYTES;
 use crate::put_off::{Asking, PutOff, finished_in_full_block};
 use crate::{Preceding, not_text};
 
@@ -176,15 +175,17 @@ impl Tail {
         tracing::info!(path = %self.claims.path.display(), "file was truncated, reading from its beginning");
         // Lines that were written to the file since the last look are in its copy, if a copy was
         // made.
-        self.claims.leave(before);
+        self.claims.leave_truncated(before);
         self.pending.waiting.clear();
+        if self.pending.lingerer.is_none() {
+            self.pending.truncated = Some(position);
+        }
         self.state = State::Closed(Begin::At(position));
         Ok(None)
     }
 
     /// Leaves the open file if others have appeared between it and the file before it. A file that was empty or very
-    /// short may have been written, copied and truncated since the last look, even several times. It may also have
-    /// got its earlier lines back.
+    /// short may have been written, copied and truncated since the last look, even several times.
     fn return_to_skipped_files(&mut self) -> io::Result<bool> {
         let Some(open) = self.state.open() else {
             return Ok(false);
@@ -197,13 +198,8 @@ impl Tail {
             .newer
             .front()
             .is_none_or(|next| next.seen.identity == own.identity);
-        let Some(before) = located.file else {
-            // If the file before it is gone, the next file may still be the same one.
-            return Ok(false);
-        };
-        let is_rewritten =
-            before.seen.identity == own.identity && last.fingerprint.bytes >= DISTINCT_BYTES;
-        if is_next && !is_rewritten {
+        // If the file before it is gone, the next file may still be the same one.
+        if is_next || located.file.is_none() {
             return Ok(false);
         }
         self.claims.leave(own);

@@ -73,6 +73,39 @@ async fn copytruncate_within_a_glob_doubles_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_log_that_repeats_its_text_loses_and_doubles_nothing() {
+    // The rounds are equal, or only their banners are.
+    for (lines, own) in [(3, 0), (200, 0), (1200, 0), (200, 10)] {
+        // A file is closed after 300 s.
+        for (copy_s, empty_s) in [(0, 5), (3, if (lines, own) == (200, 0) { 310 } else { 5 })] {
+            let round = |at: u32| text(0..lines) + &text(10_000 * at..10_000 * at + own);
+            let (world, running) = World::with_original(&round(1)).await;
+            for at in 2..5 {
+                for number in (1..at - 1).rev() {
+                    let name = |number| format!("logs/app.log.{number}");
+                    world.rename(&name(number), &name(number + 1));
+                }
+                next_tick();
+                world.copy("logs/app.log.1");
+                pass(copy_s).await;
+                world.truncate();
+                pass(empty_s).await;
+                next_tick();
+                world.append("logs/app.log", &round(at));
+                pass(10).await;
+                assert_eq!(
+                    world.receiver.lines().len() as u32,
+                    at * (lines + own),
+                    "{lines} and {own} lines, pauses of {copy_s} and {empty_s} s, round {at}"
+                );
+            }
+            let expected: String = (1..5).map(round).collect();
+            world.assert_all(running, &expected).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_copy_that_is_found_after_its_original_was_read_beyond_it_is_not_read() {
     let (world, running) = World::with_original(&text(0..200)).await;
     world.copy("hidden");

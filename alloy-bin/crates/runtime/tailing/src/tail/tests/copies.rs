@@ -366,8 +366,64 @@ fn a_file_that_is_replaced_or_rewritten_is_known_by_its_content() {
         world.rename(".temporary", "app.log");
         assert_eq!(world.lines(), [number.to_string()]);
     }
-    fs::write(world.path("app.log"), "").unwrap();
-    assert_eq!(world.lines(), [""; 0]);
-    world.append("app.log", &(text + "40\n"));
+    fs::write(world.path("app.log"), text + "40\n").unwrap();
     assert_eq!(world.lines(), ["40"]);
+}
+
+#[test]
+fn the_same_text_is_read_again_after_a_truncation() {
+    let copies: [fn(&World); 3] = [
+        |_| {},
+        |world| _ = fs::copy(world.path("app.log"), world.path("app.log.1")).unwrap(),
+        |world| {
+            fs::copy(world.path("app.log"), world.path("copy")).unwrap();
+            world.compress("copy", "app.log.1.gz");
+        },
+    ];
+    let pauses: [fn(&mut World); 3] = [
+        |_| {},
+        |world| world.tail().close(),
+        |world| world.restart(|_| {}),
+    ];
+    for count in [1, 20, 200, 1200] {
+        let text: String = (0..count).map(|at| format!("saved {at}\n")).collect();
+        for (kind, copy) in copies.iter().enumerate() {
+            for (which, pause) in pauses.iter().enumerate() {
+                let mut world = World::with(&text);
+                assert_eq!(world.lines().len(), count);
+                copy(&world);
+                fs::write(world.path("app.log"), "").unwrap();
+                assert_eq!(world.lines(), [""; 0]);
+                pause(&mut world);
+                world.append("app.log", &text);
+                assert_eq!(world.lines().len(), count, "copy {kind}, pause {which}");
+            }
+        }
+    }
+}
+
+#[test]
+fn the_same_text_is_read_again_if_it_is_back_before_the_search() {
+    let text: String = (0..200).map(|at| format!("saved {at}\n")).collect();
+    let mut world = World::with(&text);
+    assert_eq!(world.lines().len(), 200);
+    fs::write(world.path("app.log"), "").unwrap();
+    assert_eq!(world.tail().compare().unwrap(), None);
+    world.append("app.log", &text);
+    assert_eq!(world.lines().len(), 200);
+}
+
+#[test]
+fn all_equal_copies_that_were_made_while_nobody_looked_are_read() {
+    let text: String = (0..200).map(|at| format!("saved {at}\n")).collect();
+    let mut world = World::with(&text);
+    assert_eq!(world.lines().len(), 200);
+    world.restart(|world| {
+        for (name, ago_s) in [("app.log.3", 90), ("app.log.2", 60), ("app.log.1", 30)] {
+            world.append(name, &text);
+            world.date(name, ago_s);
+        }
+        fs::write(world.path("app.log"), "").unwrap();
+    });
+    assert_eq!(world.lines().len(), 400);
 }
