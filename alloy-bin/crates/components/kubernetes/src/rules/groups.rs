@@ -51,7 +51,8 @@ fn converted(given: &Json, metadata: &Json, settings: &Settings) -> anyhow::Resu
             Json::Number(number) => number.to_string(),
             _ => bail!("a rule has no expr"),
         };
-        rule["expr"] = query.into();
+        // A ruler cannot list a query whose first line is indented or empty.
+        rule["expr"] = query.trim_start().into();
         let mut labels = given["labels"].as_object().cloned().unwrap_or_default();
         labels.extend(rule["labels"].as_object().cloned().unwrap_or_default());
         for (name, value) in &settings.external_labels {

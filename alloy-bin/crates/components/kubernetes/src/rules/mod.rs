@@ -8,12 +8,14 @@
 //! | `resources.rs` | complete lists from the Kubernetes API, and the wait for their next change |
 //! | `groups.rs` | a resource -> its groups, in the form in which they are compared |
 //! | `matchers.rs` | adds matchers to the selectors of a query |
+//! | `listing.rs` | the ruler's list -> the groups of the component's namespaces |
 //! | `round.rs` | one comparison with the ruler, and the requests that follow from it |
 //!
 //! Invariant: nothing is kept between two rounds. A round deletes only by lists that it has read to their ends.
 
 mod component;
 mod groups;
+mod listing;
 mod matchers;
 mod resources;
 mod round;

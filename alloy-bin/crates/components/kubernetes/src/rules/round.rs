@@ -7,11 +7,11 @@ use anyhow::{Context, ensure};
 use http::Method;
 use serde_json::{Map, Value as Json};
 
-use super::groups::{comparable, groups_of, list, yaml};
+use super::groups::{comparable, groups_of, yaml};
+use super::listing::{self, Stored};
 use super::resources::{Versions, selected};
 use super::settings::Settings;
 use alloy_component::internal::long_work;
-use alloy_config::from_yaml;
 use alloy_fleets::Reply;
 use alloy_formats::telemetry::Histogram;
 use alloy_http::escape;
@@ -59,8 +59,12 @@ impl<'a> Round<'a> {
                 namespace.context("a PrometheusRule lacks its namespace, name or UID")?;
             match groups_of(resource, self.settings) {
                 Ok(groups) => {
-                    self.update(&namespace, &groups, list(&stored, &namespace)?)
-                        .await?
+                    self.update(
+                        &namespace,
+                        &groups,
+                        stored.get(&namespace).map_or(&[], Vec::as_slice),
+                    )
+                    .await?
                 }
                 Err(error) => self.problems.push(format!("{namespace}: {error:#}")),
             }
@@ -68,10 +72,9 @@ impl<'a> Round<'a> {
         }
         // A resource that was created again has a new namespace. The old one stays while the ruler cannot store.
         if self.failure.is_none() {
-            for (namespace, _) in stored.as_object().into_iter().flatten() {
-                if naming.is_ours(namespace) && !wanted.contains(namespace) {
-                    self.update(namespace, &Map::new(), list(&stored, namespace)?)
-                        .await?;
+            for (namespace, groups) in &stored {
+                if !wanted.contains(namespace) {
+                    self.update(namespace, &Map::new(), groups).await?;
                 }
             }
         }
@@ -81,19 +84,16 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Returns the ruler's groups by namespace.
-    async fn stored(&self) -> anyhow::Result<Json> {
+    /// Returns the ruler's groups in the namespaces of this component.
+    async fn stored(&self) -> anyhow::Result<Stored> {
         let reply = self.request(Method::GET, "", String::new()).await?;
         // Loki answers so for a tenant without rules.
         if reply.is_not_found() {
-            return Ok(Json::Null);
+            return Ok(Stored::new());
         }
         let text = String::from_utf8_lossy(reply.body()?);
-        match long_work(|| from_yaml(&text)) {
-            Ok(stored @ (Json::Object(_) | Json::Null)) => Ok(stored),
-            Ok(_) => Err(reply.invalid(&"expected groups by namespace")),
-            Err(reason) => Err(reply.invalid(&reason)),
-        }
+        let is_ours = |name: &str| self.settings.naming.is_ours(name);
+        long_work(|| listing::read(&text, is_ours)).map_err(|reason| reply.invalid(&reason))
     }
 
     /// Makes a namespace of the ruler have these groups.
