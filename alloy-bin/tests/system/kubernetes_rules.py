@@ -5,6 +5,7 @@ The agents reach the API server through a proxy that can spoil lists. `promtool`
 """
 
 import json
+import re
 import textwrap
 import threading
 import time
@@ -33,15 +34,47 @@ LOCK = threading.Lock()
 NOTE = '{{ $value }} is "high":\n\tü 🔥 \x85\x7f'
 
 
+def scalar(value: object, column: int, in_item: bool) -> str:
+    """Writes a value after its key, as `go.yaml.in/yaml/v3` does. The key is in that column."""
+    if not isinstance(value, str):
+        return f" {json.dumps(value)}\n"
+    if "\n" in value and value.replace("\n", "").isprintable():
+        # In an item of a list, the header announces four columns, and the lines get two.
+        header = "|" + "4" * (value[0] in " \n") + "-" * (value[-1] != "\n")
+        indent = " " * (column + (2 if in_item else 4))
+        return f" {header}\n" + "".join(f"{indent}{line}\n" for line in value.splitlines())
+    # Go takes a number that is too large for a text, and writes it without quotes.
+    is_number = re.fullmatch(r"[\d.]+(e\d{1,2})?", value)
+    if re.fullmatch(r"\w[\w ./=-]*", value, re.ASCII) and not is_number and value != "y":
+        return f" {value}\n"
+    return " " + json.dumps(value).replace(r"\ud83d\udd25", r"\U0001F525") + "\n"
+
+
+def mapping(fields: dict, column: int, in_item: bool = False) -> str:
+    text, inner = "", column + (2 if in_item else 4)
+    for key, value in sorted(fields.items(), key=lambda field: field[0] != "name"):
+        text += f"{' ' * column}{key}:"
+        if isinstance(value, dict):
+            text += "\n" + mapping(value, inner)
+        elif isinstance(value, list):
+            text += "\n"
+            for item in value:
+                if isinstance(item, dict):
+                    text += f"{' ' * inner}- {mapping(item, inner + 2, True).lstrip()}"
+                else:
+                    text += f"{' ' * inner}-{scalar(item, inner, True)}"
+        else:
+            text += scalar(value, column, in_item)
+    return text
+
+
 class Ruler(Quiet):
     def do_GET(self) -> None:
-        lines: dict[str, str] = {}
+        groups: dict[str, list[dict]] = {}
         with LOCK:
             for (namespace, _), group in STORED[self.path].items():
-                lines[namespace] = lines.get(namespace, "") + f"    - {json.dumps(group)}\n"
-        text = "".join(f"{namespace}:\n{groups}" for namespace, groups in lines.items()).replace(
-            r"\ud83d\udd25", r"\U0001F525"
-        )
+                groups.setdefault(namespace, []).append(group)
+        text = mapping(groups, 0)
         if "ruler" in FAULTS or self.headers["X-Scope-OrgID"] != "shop":
             self.answer(500, b"no store")
         else:
@@ -51,7 +84,7 @@ class Ruler(Quiet):
         ruler = MIMIR if self.path.startswith(MIMIR) else LOKI
         namespace, *name = map(urllib.parse.unquote, self.path[len(ruler) + 1 :].split("/"))
         body = self.body().decode()
-        if "refused" in body:
+        if "refused" in body or "full" in FAULTS and '"second"' in body:
             return self.answer(400, b"parse error")
         with LOCK:
             WRITES.append((ruler, self.headers["X-Member"], self.command, body))
@@ -92,7 +125,8 @@ def test() -> None:
     serve(Proxy, 8001)
     web, logs = make_objects()
     for namespace in [*FOREIGN, f"alloy/shop/gone/{UID}"]:
-        STORED[MIMIR][namespace, "old"] = {"name": "old", "rules": [{"record": "a", "expr": "1"}]}
+        rule = {"record": "a", "expr": "  a\nor b\n", "labels": {"commit": "12e4567"}}
+        STORED[MIMIR][namespace, "old"] = {"name": "old", "rules": [rule]}
     agents = cluster(["a", "b", "c"], CONFIG)
     for agent in agents:
         agent.environment = {"MEMBER": agent.name}
@@ -127,6 +161,7 @@ def test() -> None:
     ]:
         meet(fault, reason, heir)
     invalid_resources(web, heir)
+    failed_replacement(heir)
     STORED[LOKI].clear()
     wait_until("rules that were deleted by hand return", lambda: STORED[LOKI])
     request("PATCH", "/api/v1/namespaces/shop", {"metadata": {"labels": {"rules": "no"}}})
@@ -144,12 +179,12 @@ def path(namespace: str) -> str:
     return f"/apis/{GROUP}/v1/namespaces/{namespace}/prometheusrules"
 
 
-def group(name: str, query: str = "up == 0") -> dict:
+def group(name: str, query: str = "\n  up == 0") -> dict:
     rule = {
         "alert": "Down",
         "expr": query,
         "for": "90s",
-        "labels": {"cluster": "own"},
+        "labels": {"cluster": "own", "commit": "12e4567"},
         "annotations": {"note": NOTE},
     }
     return {
@@ -207,7 +242,7 @@ def check_content(web: str, logs: str) -> None:
             "alert": "Down",
             "expr": 'up{cluster="eu"} == 0',
             "for": "1m30s",
-            "labels": labels,
+            "labels": labels | {"commit": "12e4567"},
             "annotations": {"note": NOTE},
         },
         {"record": "one", "expr": "1", "labels": labels},
@@ -287,6 +322,34 @@ def invalid_resources(web: str, member: Agent) -> None:
     if names(web) != ["third"]:
         fail("an invalid resource has lost its rules")
     say("an invalid resource keeps its last rules, and holds up no other")
+
+
+def failed_replacement(member: Agent) -> None:
+    def make() -> str:
+        body = {
+            "apiVersion": f"{GROUP}/v1",
+            "kind": "PrometheusRule",
+            "metadata": {"name": "again", "labels": {"to": "mimir"}},
+            "spec": {"groups": [group("first"), group("second")]},
+        }
+        return f"alloy/shop/again/{create(path('shop'), body)['metadata']['uid']}"
+
+    old = make()
+    wait_until("both groups are stored", lambda: len(names(old)) == 2)
+    # No round may see the moment without the resource.
+    FAULTS.update({"ruler", "full"})
+    request("DELETE", f"{path('shop')}/again")
+    new = make()
+    wait_until("the owner cannot list", lambda: "no store" in member.trouble())
+    FAULTS.remove("ruler")
+    wait_until("one group is replaced", lambda: names(new) == ["first"] and len(names(old)) < 2)
+    time.sleep(3)
+    if names(old) != ["second"]:
+        fail("a group was deleted although its successor was refused")
+    FAULTS.clear()
+    request("PATCH", f"{path('shop')}/again", {"metadata": {"annotations": {"touched": "yes"}}})
+    wait_until("both are replaced", lambda: len(names(new)) == 2 and not names(old))
+    say("a group stays until its successor is stored")
 
 
 if __name__ == "__main__":

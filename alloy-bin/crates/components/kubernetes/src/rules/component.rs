@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::round::Round;
+use super::round::{Outcome, Round};
 use super::settings::{Product, Settings};
 use alloy_component::{Component, Context, ExportType};
 use alloy_config::{Body, Decode};
@@ -157,8 +157,16 @@ impl Worker {
         let (api, started) = (Api::shared(&settings.access)?, Instant::now());
         let may_write = || keeper.may_act(self.key);
         let round = Round::new(settings, &may_write, &self.request_seconds);
-        let (versions, problems) = round.run(&api).await?;
+        let Outcome {
+            versions,
+            problems,
+            has_made_room,
+        } = round.run(&api).await?;
         let took = started.elapsed();
+        if has_made_room {
+            tokio::time::sleep(COLLECT).await;
+            return Ok(());
+        }
         let mut changes = versions.watch(&api).await?;
         match problems.first() {
             None => self.context.health.ok(),

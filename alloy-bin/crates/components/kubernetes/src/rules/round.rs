@@ -1,6 +1,6 @@
 //! [`Round`]: one comparison of the resources with the ruler, and the requests that follow from it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use anyhow::{Context, ensure};
@@ -26,6 +26,19 @@ pub(super) struct Round<'a> {
     problems: Vec<String>,
     /// The first request that the ruler has failed for another reason. The other groups are still sent.
     failure: Option<anyhow::Error>,
+    /// True if the ruler has refused a group, and if it has deleted one.
+    has_refusals: bool,
+    has_deleted: bool,
+}
+
+/// The result of a round that has reached the ruler.
+pub(super) struct Outcome {
+    /// The versions of the lists.
+    pub(super) versions: Versions,
+    /// The problems of single resources.
+    pub(super) problems: Vec<String>,
+    /// True if a refused group may fit into the ruler's limit now, because others were deleted.
+    pub(super) has_made_room: bool,
 }
 
 impl<'a> Round<'a> {
@@ -40,48 +53,67 @@ impl<'a> Round<'a> {
             request_seconds,
             problems: Vec::new(),
             failure: None,
+            has_refusals: false,
+            has_deleted: false,
         }
     }
 
-    /// Updates the ruler. Returns the versions of the lists, and the problems of single resources.
-    pub(super) async fn run(mut self, api: &Api) -> anyhow::Result<(Versions, Vec<String>)> {
+    /// Updates the ruler.
+    pub(super) async fn run(mut self, api: &Api) -> anyhow::Result<Outcome> {
         // IMPORTANT: In this order, no stored group can belong to a resource that is newer than the list.
         let stored = self
             .stored()
             .await
             .context("cannot list the ruler's rules")?;
         let (resources, versions) = selected(api, self.settings).await?;
-        let naming = &self.settings.naming;
-        let mut wanted = BTreeSet::new();
-        for resource in &resources {
+        self.apply(&resources, &stored).await?;
+        match self.failure {
+            Some(error) => Err(error),
+            None => Ok(Outcome {
+                versions,
+                problems: self.problems,
+                has_made_room: self.has_refusals && self.has_deleted,
+            }),
+        }
+    }
+
+    /// Sends the differences between the resources and the stored groups.
+    async fn apply(&mut self, resources: &[Json], stored: &Stored) -> anyhow::Result<()> {
+        let (naming, mut wanted) = (&self.settings.naming, BTreeSet::new());
+        // The resources that the ruler lacks in part, each with the groups that it has.
+        let mut incomplete = BTreeMap::new();
+        for resource in resources {
             let namespace = naming.name(&resource["metadata"]);
             let namespace =
                 namespace.context("a PrometheusRule lacks its namespace, name or UID")?;
+            let old = stored.get(&namespace).map_or(&[][..], Vec::as_slice);
+            let (mut taken, mut is_complete) = (BTreeSet::new(), false);
             match groups_of(resource, self.settings) {
                 Ok(groups) => {
-                    self.update(
-                        &namespace,
-                        &groups,
-                        stored.get(&namespace).map_or(&[], Vec::as_slice),
-                    )
-                    .await?
+                    taken = self.store(&namespace, &groups, old).await?;
+                    is_complete = taken.len() == groups.len();
                 }
                 Err(error) => self.problems.push(format!("{namespace}: {error:#}")),
             }
+            // A refused group may be an old one under a new name.
+            if is_complete {
+                self.delete(&namespace, old, |name| !taken.contains(name))
+                    .await?;
+            } else {
+                incomplete.insert(naming.resource(&namespace).map(str::to_owned), taken);
+            }
             wanted.insert(namespace);
         }
-        // A resource that was created again has a new namespace. The old one stays while the ruler cannot store.
-        if self.failure.is_none() {
-            for (namespace, groups) in &stored {
-                if !wanted.contains(namespace) {
-                    self.update(namespace, &Map::new(), groups).await?;
-                }
-            }
+        if self.failure.is_some() {
+            return Ok(());
         }
-        match self.failure {
-            Some(error) => Err(error),
-            None => Ok((versions, self.problems)),
+        // A resource that was created again has a new namespace. An old group stays until its successor is stored.
+        for (namespace, groups) in stored.iter().filter(|(name, _)| !wanted.contains(*name)) {
+            let taken = incomplete.get(&naming.resource(namespace).map(str::to_owned));
+            let is_needless = |name: &str| taken.is_none_or(|taken| taken.contains(name));
+            self.delete(namespace, groups, is_needless).await?;
         }
+        Ok(())
     }
 
     /// Returns the ruler's groups in the namespaces of this component.
@@ -96,33 +128,42 @@ impl<'a> Round<'a> {
         long_work(|| listing::read(&text, is_ours)).map_err(|reason| reply.invalid(&reason))
     }
 
-    /// Makes a namespace of the ruler have these groups.
-    async fn update(
+    /// Sends the groups that differ from the stored ones. Returns the names of all that the ruler has now.
+    async fn store(
         &mut self,
         namespace: &str,
         groups: &Map<String, Json>,
         stored: &[Json],
-    ) -> anyhow::Result<()> {
-        let path = format!("/{}", escape(namespace));
-        let mut are_stored = true;
+    ) -> anyhow::Result<BTreeSet<String>> {
+        let (path, mut taken) = (format!("/{}", escape(namespace)), BTreeSet::new());
         for (name, group) in groups {
             let old = stored.iter().find(|old| old["name"] == *name);
             if old.map(comparable) != Some(comparable(group)) {
                 let reply = self.request(Method::POST, &path, yaml(group)).await?;
-                are_stored &= self.note(&reply, namespace, name);
+                if !self.note(&reply, namespace, name) {
+                    self.has_refusals = true;
+                    continue;
+                }
             }
+            taken.insert(name.clone());
         }
-        // A refused group may be an old one under a new name.
-        if !are_stored {
-            return Ok(());
-        }
+        Ok(taken)
+    }
+
+    /// Deletes those of the stored groups whose names are needless.
+    async fn delete(
+        &mut self,
+        namespace: &str,
+        stored: &[Json],
+        is_needless: impl Fn(&str) -> bool,
+    ) -> anyhow::Result<()> {
         for old in stored {
             let name = old["name"].as_str().unwrap_or_default();
-            if !name.is_empty() && !groups.contains_key(name) {
-                let path = format!("{path}/{}", escape(name));
+            if !name.is_empty() && is_needless(name) {
+                let path = format!("/{}/{}", escape(namespace), escape(name));
                 let reply = self.request(Method::DELETE, &path, String::new()).await?;
                 if !reply.is_not_found() {
-                    self.note(&reply, namespace, name);
+                    self.has_deleted |= self.note(&reply, namespace, name);
                 }
             }
         }

@@ -124,7 +124,7 @@ impl Naming {
 
     /// Returns true if some resource could have this name.
     pub(super) fn is_ours(&self, name: &str) -> bool {
-        let Some(middle) = self.middle(name) else {
+        let Some(middle) = self.resource(name) else {
             return false;
         };
         let is_valid = |c: u8| matches!(c, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.');
@@ -133,8 +133,8 @@ impl Naming {
         parts.is_some_and(|(namespace, name)| is_name(namespace) && is_name(name))
     }
 
-    /// Returns the text between the prefix and the UID.
-    fn middle<'a>(&self, name: &'a str) -> Option<&'a str> {
+    /// Returns the text between the prefix and the UID. It stays when a resource is created again.
+    pub(super) fn resource<'a>(&self, name: &'a str) -> Option<&'a str> {
         let separator = self.separator.as_str();
         let rest = name
             .strip_prefix(self.prefix.as_str())?
