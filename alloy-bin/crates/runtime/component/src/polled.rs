@@ -14,6 +14,7 @@ use alloy_formats::telemetry::Page;
 
 use super::component::{Component, Context, Exports, Health};
 use super::values::ExportType;
+use alloy_system::internal::Retry;
 use alloy_system::now_s;
 
 /// A place from which a value is read.
@@ -108,18 +109,23 @@ impl<S: Source> Component for Polled<S> {
 impl<S: Source> Polled<S> {
     async fn follow(&self) {
         let mut arguments = self.arguments.subscribe();
-        let mut trouble = None;
+        let (mut trouble, mut retry) = (None, Retry::default());
         loop {
             let now = arguments.borrow_and_update().clone();
             let is_used = Arc::ptr_eq(
                 &now,
                 &self.used.lock().unwrap_or_else(PoisonError::into_inner),
             );
+            let mut pause = S::poll_frequency(&now);
+            match trouble {
+                Some(_) => pause = pause.min(retry.handle_failure()),
+                None => retry.handle_success(),
+            }
             if is_used {
                 tokio::select! {
                     _ = arguments.changed() => continue,
                     () = self.source.changed(&now) => {}
-                    () = tokio::time::sleep(S::poll_frequency(&now)) => {}
+                    () = tokio::time::sleep(pause) => {}
                 }
             }
             let result = self.source.read(&now).await;

@@ -116,7 +116,7 @@ impl<T: Object> Watcher<T> {
             api,
             selection,
             state,
-            backoff: Backoff::default(),
+            backoff: Backoff::of_watcher(),
             replies,
             objects: 0,
             listed: 0,
@@ -352,17 +352,27 @@ fn versioned<T: Object>(mut object: T) -> (T, Box<str>) {
 pub struct Backoff {
     failures: u32,
     until: Option<Instant>,
+    /// The mean of the longest pauses, if it is not the usual one.
+    longest: Option<Duration>,
 }
 
 impl Backoff {
     const PAUSES: std::ops::Range<Duration> = Duration::from_millis(500)..Duration::from_secs(30);
+
+    /// Returns a back-off whose pauses stay below 15 s, as those of all discoveries.
+    fn of_watcher() -> Self {
+        Backoff {
+            longest: Some(Duration::from_secs(10)),
+            ..Backoff::default()
+        }
+    }
 
     /// Starts the next, longer pause.
     pub fn fail(&mut self) {
         let pause = Self::PAUSES
             .start
             .saturating_mul(1 << self.failures.min(10))
-            .min(Self::PAUSES.end);
+            .min(self.longest.unwrap_or(Self::PAUSES.end));
         self.failures += 1;
         self.until = Some(Instant::now() + pause / 2 + random_part(pause));
     }
@@ -384,7 +394,7 @@ impl Backoff {
 
     /// Resets the pauses after a success.
     pub fn reset(&mut self) {
-        *self = Backoff::default();
+        (self.failures, self.until) = (0, None);
     }
 
     /// Waits until the next attempt is due. This function is cancel-safe.

@@ -2,6 +2,7 @@
 
 mod counts;
 mod own_thread;
+mod retry;
 pub mod storage_watch;
 
 use std::pin::Pin;
@@ -16,6 +17,7 @@ pub use crate::memory::state::{StatePool, StateShare};
 
 pub use counts::{Attempts, Counts, SCRAPES};
 pub use own_thread::OwnThread;
+pub use retry::Retry;
 
 /// A future whose code is compiled once, in the crate that makes it.
 ///

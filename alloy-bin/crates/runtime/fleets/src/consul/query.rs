@@ -14,6 +14,7 @@ use super::settings::Settings;
 use crate::client::Client;
 use crate::path::with_query;
 use crate::reply::Reply;
+use alloy_system::internal::Retry;
 
 /// The longest time that the server holds a query, and the longest pause after a failure, both as in Prometheus.
 const WAIT_MAX: Duration = Duration::from_secs(120);
@@ -74,7 +75,7 @@ struct Task {
 
 impl Task {
     async fn run(self) {
-        let (mut index, mut last_hash) = (0, None);
+        let (mut index, mut last_hash, mut retry) = (0, None, Retry::default());
         loop {
             let started = Instant::now();
             let result = self.ask(index).await;
@@ -95,8 +96,11 @@ impl Task {
             }
             last_hash = hash;
             let pause = match hash {
-                Some(_) => self.interval.saturating_sub(started.elapsed()),
-                None => self.interval.min(RETRY_MAX),
+                Some(_) => {
+                    retry.handle_success();
+                    self.interval.saturating_sub(started.elapsed())
+                }
+                None => self.interval.min(retry.handle_failure()),
             };
             tokio::time::sleep(pause).await;
         }

@@ -149,6 +149,16 @@ async fn lists_are_spread_when_long_watches_expire_together() {
     assert_spread(&pauses, Duration::from_secs(15));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_watcher_tries_again_within_15_seconds() {
+    let (_listener, mut watcher) = listen(None).await;
+    watcher.backoff.reset();
+    for _ in 0..AGENTS {
+        watcher.backoff.fail();
+        assert!(pause(&watcher) < Duration::from_secs(15));
+    }
+}
+
 /// So many pauses all fall into one half of their span once in 2^39 runs.
 const AGENTS: usize = 40;
 

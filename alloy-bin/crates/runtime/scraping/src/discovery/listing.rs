@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use super::pauses::Pauses;
 use super::refreshed::{Discover, Looked, Outcome};
 use alloy_component::internal::{long_work, replace_targets};
 use alloy_component::{SharedTarget, Target};
@@ -53,12 +54,14 @@ impl Listing {
         let (kept, stop) = (contents.clone(), CancellationToken::new());
         let stopped = stop.clone();
         let polling = async move {
+            let mut pauses = Pauses::default();
             loop {
                 let (looked, pause) = look().await;
+                pauses.handle_look(&looked);
                 if lock(&kept).handle(looked) {
                     changed();
                 }
-                pause.await;
+                pauses.wait(pause).await;
             }
         };
         alloy_component::spawn(alloy_component::essential(async move {

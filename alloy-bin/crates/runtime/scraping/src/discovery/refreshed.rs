@@ -10,6 +10,7 @@ use async_trait::async_trait;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use super::pauses::Pauses;
 use alloy_component::internal::{TargetList, long_work, replace_targets};
 use alloy_component::{
     Component, Context, ExportType, Exports, Health, SharedTarget, Target, export,
@@ -31,7 +32,7 @@ pub trait Discover: Default + Send + Sync + 'static {
     /// The arguments of the block.
     type Arguments: Decode + Send + Sync + 'static;
 
-    /// The time from the end of one look to the start of the next.
+    /// The time from the end of one look to the start of the next. After a failure, it is at most 15 s.
     fn interval(arguments: &Self::Arguments) -> Duration;
 
     /// Looks for targets while the component is created, if this is quick and always possible; it
@@ -124,19 +125,22 @@ impl<D: Discover> Component for Refreshed<D> {
     }
 
     async fn run(&self, stop: CancellationToken) {
-        let mut arguments = self.arguments.subscribe();
+        let (mut arguments, mut pauses) = (self.arguments.subscribe(), Pauses::default());
         loop {
             let now = arguments.borrow_and_update().clone();
             let started = Instant::now();
             tokio::select! {
                 () = stop.cancelled() => return,
-                looked = self.discover.look(&now) => self.handle_look(looked),
+                looked = self.discover.look(&now) => {
+                    pauses.handle_look(&looked);
+                    self.handle_look(looked);
+                }
             }
             self.results.metrics.seconds.observe(started.elapsed());
             tokio::select! {
                 () = stop.cancelled() => return,
                 _ = arguments.changed() => {}
-                () = self.discover.pause(&now) => {}
+                () = pauses.wait(self.discover.pause(&now)) => {}
             }
         }
     }
