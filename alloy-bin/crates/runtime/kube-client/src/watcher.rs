@@ -1,6 +1,6 @@
 //! Combines list and watch to one endless sequence of changes. If the connection breaks, the watch
-//! continues at the same version. If the server no longer knows that version, the objects are
-//! listed again.
+//! continues at the same version. The objects are listed again if the server no longer knows that version, was away,
+//! or stays silent: after etcd is restored, it accepts a watch from its future and says nothing.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::marker::PhantomData;
@@ -168,6 +168,14 @@ impl<T: Object> Watcher<T> {
             // 504: the version is in the future, for example after a backup was restored. The other
             // codes mean that the request is invalid.
             (_, Some(400..=428 | 504)) => self.list_again(),
+            // The server is away, and may return with a restored etcd. Only a list tells.
+            (State::Watch(_), None | Some(502 | 503)) => {
+                tracing::info!(
+                    kind = T::PLURAL,
+                    "the API server is away, listing anew when it is back"
+                );
+                self.list_again();
+            }
             // An event is not valid. Every watch from an earlier version would return it again, so
             // only a new list can skip it.
             (State::Watching { .. }, None) => self.list_again(),
@@ -208,9 +216,10 @@ impl<T: Object> Watcher<T> {
                 Ok(Some(reached))
             }
             State::Watching { lines, .. } => {
-                let line = tokio::time::timeout(SILENCE_MAX, lines.next())
-                    .await
-                    .unwrap_or(Ok(None));
+                let Ok(line) = tokio::time::timeout(SILENCE_MAX, lines.next()).await else {
+                    self.list_again();
+                    return Ok(None);
+                };
                 match line {
                     Ok(Some(line)) => match serde_json::from_slice(&line) {
                         Ok(event) => self.handle_event(event),

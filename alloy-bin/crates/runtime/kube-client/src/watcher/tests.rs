@@ -94,6 +94,39 @@ async fn a_version_that_the_server_lacks_is_given_up_but_an_outage_keeps_it() {
 }
 
 #[tokio::test]
+async fn a_restored_etcd_is_noticed_after_an_outage_or_a_silent_watch() {
+    for fault in ["closed", "502 Bad Gateway", "silent"] {
+        let (listener, mut watcher) = listen(Some("9000".into())).await;
+        let mut kept = None;
+        let server = async {
+            match fault {
+                "closed" => drop(listener.accept().await.unwrap()),
+                "silent" => kept = Some(answer(&listener, "200 OK").await),
+                status => reply(&listener, "watch=true", status, b"").await,
+            }
+        };
+        both(server, watcher.next()).await;
+        if kept.is_some() {
+            tokio::time::pause();
+            assert!(watcher.step().await.unwrap().is_none());
+            tokio::time::resume();
+        }
+        let server = async {
+            reply(&listener, "=9000&resourceVersionMatch", "504 Timeout", b"").await;
+            reply(
+                &listener,
+                "?limit=500 ",
+                GZIP,
+                &gzip(&list(100, "", &things(5))),
+            )
+            .await;
+        };
+        let listed = both(server, next_list(&mut watcher)).await;
+        assert_eq!(listed, (5, "100".into()), "{fault}");
+    }
+}
+
+#[tokio::test]
 async fn a_list_skips_an_invalid_event_and_keeps_the_changes_before_it() {
     let events = event("ADDED", &thing("a", 6, 1)) + &event("ADDED", "7");
     let (api, server) = api([
