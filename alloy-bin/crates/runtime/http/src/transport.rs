@@ -51,6 +51,9 @@ const HTTP2_PING: (Duration, Duration) = (Duration::from_secs(60), Duration::fro
 /// The keep-alive interval and timeout for responses that last for minutes. HTTP/2 uses them for
 /// its pings, and TCP for its probes, of which three may stay unanswered.
 const WATCHING_PING: (Duration, Duration) = (Duration::from_secs(15), Duration::from_secs(10));
+/// The idle time before a TCP probe of any other connection, and the time between probes, as in Go. A firewall may
+/// forget an idle connection sooner than the next scrape comes.
+const TCP_PROBES: (Duration, Duration) = (Duration::from_secs(15), Duration::from_secs(15));
 
 type Pool = Client<Connector, Full<Bytes>>;
 type Tcp = HttpConnector<Resolver>;
@@ -319,11 +322,13 @@ fn tcp(options: &ConnectionOptions) -> Tcp {
     tcp.enforce_http(false);
     tcp.set_nodelay(true);
     tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
-    if options.is_watching {
-        tcp.set_keepalive(Some(WATCHING_PING.0));
-        tcp.set_keepalive_interval(Some(WATCHING_PING.1));
-        tcp.set_keepalive_retries(Some(3));
-    }
+    let ((idle, interval), probes) = match options.is_watching {
+        true => (WATCHING_PING, 3),
+        false => (TCP_PROBES, 9),
+    };
+    tcp.set_keepalive(Some(idle));
+    tcp.set_keepalive_interval(Some(interval));
+    tcp.set_keepalive_retries(Some(probes));
     tcp
 }
 
@@ -337,28 +342,34 @@ pub(super) struct Proxy {
 impl Proxy {
     /// Returns `None` if no request uses a proxy.
     pub(super) fn new(options: &ProxyOptions) -> Option<Self> {
-        let of_environment = || {
-            ["NO_PROXY", "no_proxy"]
-                .iter()
-                .find_map(|name| std::env::var(name).ok())
+        let variable = |name: &str| {
+            let value = std::env::var(name).or_else(|_| std::env::var(name.to_lowercase()));
+            value.unwrap_or_default()
         };
-        let exceptions = if options.from_environment {
-            of_environment()
-        } else {
-            Some(options.no_proxy.clone())
-        };
-        // The matcher applies a star to all names, but not to IP addresses.
-        if exceptions.is_some_and(|hosts| hosts.split(',').any(|host| host.trim() == "*")) {
-            return None;
-        }
-        let matcher = match &options.url {
-            Some(url) => Matcher::builder()
-                .all(url.expose())
-                .no(options.no_proxy.as_str())
-                .build(),
-            None if options.from_environment => Matcher::from_env(),
+        let (matcher, exceptions) = match &options.url {
+            Some(url) => (
+                Matcher::builder().all(url.expose()),
+                options.no_proxy.clone(),
+            ),
+            None if options.from_environment => {
+                let matcher = Matcher::builder()
+                    .all(variable("ALL_PROXY"))
+                    .http(variable("HTTP_PROXY"))
+                    .https(variable("HTTPS_PROXY"));
+                (matcher, variable("NO_PROXY"))
+            }
             None => return None,
         };
+        let hosts: Vec<&str> = exceptions.split(',').map(str::trim).collect();
+        // The matcher applies a star to all names, but not to IP addresses.
+        if hosts.contains(&"*") {
+            return None;
+        }
+        // Go reads `*.example.com` as `.example.com`. The matcher would take the star for a letter.
+        let hosts = hosts
+            .iter()
+            .map(|host| host.strip_prefix("*.").unwrap_or(host));
+        let matcher = matcher.no(Vec::from_iter(hosts).join(",")).build();
         // The behaviour of Go: requests to this machine use the proxy only if there are no
         // exceptions at all.
         let spares_this_machine = options.from_environment || !options.no_proxy.is_empty();

@@ -243,6 +243,35 @@ async fn a_star_in_no_proxy_spares_names_and_addresses() {
     assert_eq!((proxy.seen().len(), server.seen().len()), (0, 2));
 }
 
+#[test]
+fn a_domain_in_no_proxy_may_begin_with_a_star() {
+    for domain in ["corp.test", ".corp.test", "*.corp.test"] {
+        let text = format!("proxy_url = \"http://proxy.test\"\nno_proxy = \"a.test, {domain}\"");
+        let options = options(&text).unwrap();
+        let is_direct = |url| transport::is_direct(&options.connection, url);
+        assert!(is_direct("http://web.corp.test/"), "{domain}");
+        assert!(is_direct("https://a.b.corp.test:8443/"), "{domain}");
+        assert!(!is_direct("http://notcorp.test/"), "{domain}");
+    }
+}
+
+/// Linux lists the timer of each connection. That of keep-alive has the number 2.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_kept_connection_has_tcp_keep_alive() {
+    let server = Server::start(None).await;
+    let client = HttpClient::new(&options("follow_redirects = true").unwrap());
+    assert_eq!(get(&client, &server.http()).await, Ok(StatusCode::OK));
+    let port = format!(":{:04X}", server.address.port());
+    let has_timer = |line: &str| {
+        let fields: Vec<&str> = line.split_whitespace().collect();
+        fields[2].ends_with(&port) && fields[5].starts_with("02:")
+    };
+    let table = || std::fs::read_to_string("/proc/net/tcp").unwrap();
+    // The kernel may skip lines while other tests open connections.
+    assert!((0..20).any(|_| table().lines().any(has_timer)));
+}
+
 #[tokio::test]
 async fn a_socks_proxy_is_asked_for_the_host() {
     let server = Server::start(None).await;
