@@ -52,6 +52,8 @@ class Trial:
         counts = [count for _, count in KINDS.values()]
         wait_until("all targets are found", lambda: [len(one) for one in self.targets()] == counts)
         self.first = self.targets()
+        if plain := [kind for kind, mock in self.mocks.items() if not mock.has_compressed]:
+            fail(f"{plain} do not ask for gzip")
 
     def targets(self) -> list:
         return [exported(self.agent, f"discovery.{kind}.a") for kind in KINDS]

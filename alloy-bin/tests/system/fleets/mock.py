@@ -1,5 +1,6 @@
 """One server for the APIs of Consul, Nomad, Azure, GCE, Docker Swarm and a kubelet, with faults."""
 
+import gzip
 import json
 import re
 import threading
@@ -22,6 +23,7 @@ class Mock:
         self.url, self.fault, self.token = f"http://127.0.0.1:{port}", "", "first"
         self.requests: list[tuple[float, str]] = []
         self.consul_tokens: set[str | None] = set()
+        self.has_compressed = False
         self.released = threading.Event()
         serve(type("Bound", (Handler,), {"mock": self}), port)
 
@@ -97,6 +99,9 @@ class Handler(Quiet):
 
     def reply(self, content: Any, **headers: str) -> None:
         body = json.dumps({"error": {"code": "NotFound"}} if content is None else content).encode()
+        if self.command == "GET" and "gzip" in self.headers.get("Accept-Encoding", ""):
+            body, headers["Content_Encoding"] = gzip.compress(body), "gzip"
+            self.mock.has_compressed = True
         self.answer(
             404 if content is None else 200, body, Content_Type="application/json", **headers
         )

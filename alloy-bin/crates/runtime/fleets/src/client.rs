@@ -11,7 +11,9 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::reply::Reply;
+use alloy_component::internal::long_work;
 use alloy_config::Body;
+use alloy_formats::{Compression, unpack};
 use alloy_http::{HttpClient, HttpClientOptions, checked_url, parse_url, read};
 use alloy_system::internal::BoxFuture;
 
@@ -145,6 +147,8 @@ impl Client {
         let mut request = Request::new(yaml);
         *request.uri_mut() = parse_url(&url).map_err(anyhow::Error::msg)?;
         *request.method_mut() = method;
+        let gzip = HeaderValue::from_static("gzip");
+        request.headers_mut().insert(header::ACCEPT_ENCODING, gzip);
         if !request.body().is_empty() {
             let kind = HeaderValue::from_static("application/yaml");
             request.headers_mut().insert(header::CONTENT_TYPE, kind);
@@ -202,7 +206,12 @@ impl Server {
     async fn ask(&self, request: Request<Bytes>, shown: &str) -> anyhow::Result<Reply> {
         let mut response = self.http.send(request).await?;
         let (status, headers) = (response.status(), std::mem::take(response.headers_mut()));
-        let body = read(response, REPLY_BYTES_MAX).await?;
+        let mut body = read(response, REPLY_BYTES_MAX).await?;
+        let encoding = headers.get(header::CONTENT_ENCODING);
+        let is_gzip = encoding.is_some_and(|name| name.as_bytes().eq_ignore_ascii_case(b"gzip"));
+        if is_gzip && !body.is_empty() {
+            body = long_work(|| unpack(body, Compression::Gzip, REPLY_BYTES_MAX))?;
+        }
         Ok(Reply::new(shown, status, headers, body))
     }
 
