@@ -95,6 +95,52 @@ fn what_is_wrong_is_named_until_it_is_corrected() {
     );
 }
 
+/// Starts an agent with a configuration in which `; ` stands for a line break.
+fn alone(folder: &Path, text: &str) -> (Process, SocketAddr) {
+    let (config, address) = (
+        folder.join("config.alloy"),
+        free_addresses(1).expect("a port")[0],
+    );
+    std::fs::write(&config, text.replace("; ", "\n")).expect("a writable folder");
+    let flags = Flags {
+        config,
+        folder: folder.to_owned(),
+        name: "one",
+        address,
+        join: &[],
+    };
+    let start = Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags);
+    (Process::start(start).expect("it starts"), address)
+}
+
+#[test]
+fn an_excluded_label_that_merges_targets_is_named() {
+    let scrapers = [
+        "prometheus.scrape",
+        #[cfg(feature = "pyroscope")]
+        "pyroscope.scrape",
+    ];
+    for name in scrapers {
+        let folder = tempfile::tempdir().expect("a folder");
+        let nobody = free_addresses(1).expect("a port")[0];
+        let target = |page| format!("{{__address__ = \"{nobody}\", page = \"{page}\"}}");
+        let targets = ["a", "b", "b", "c"].map(target).join(", ");
+        let text = format!(
+            "{name} \"a\" {{; targets = [{targets}]; forward_to = []; \
+             clustering {{; enabled = true; excluded_labels = [\"page\"]; }}; }}"
+        );
+        let (agent, address) = alone(folder.path(), &text);
+        let detail = format!("{name}.a: different targets");
+        let wanted = [
+            "warning: Targets merged (",
+            &detail,
+            "2 of 3 targets",
+            "[\"page\"]",
+        ];
+        assert_eq!(until(&agent, address, &wanted), Some(1));
+    }
+}
+
 /// Starts a member that shares the targets, and sends their samples to its own receiver.
 fn member(
     folder: &Path,

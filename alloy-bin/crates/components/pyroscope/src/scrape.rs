@@ -39,6 +39,7 @@ use alloy_formats::telemetry::{
 };
 use alloy_http::HttpClient;
 use alloy_ownership::{Keeper, Shard, Sharing, Turn, ZoneLabels};
+use alloy_scraping::internal::MergedTargets;
 use alloy_scraping::{Slots, now_ms};
 use alloy_system::memory::{Budget, Reservation};
 
@@ -68,6 +69,7 @@ struct Plan {
     made: MadeOf<Result<Arc<Jobs>, String>>,
     /// All targets of the component, including those that other members scrape.
     targets: HashMap<u64, Arc<Jobs>>,
+    merged: MergedTargets,
     /// The client, which is replaced when its options change.
     client: Option<HttpClient>,
     /// The number of clients that there were before.
@@ -128,6 +130,8 @@ impl Scrape {
                 .map(|jobs| Arc::new(Jobs { zone, ..jobs }))
         });
         plan.made = made;
+        let keys = all.iter().flatten().map(|jobs| (jobs.key, jobs.whole_key));
+        plan.merged.check(&self.id, excluded, keys);
         let errors: Vec<&String> = all.iter().filter_map(|jobs| jobs.as_ref().err()).collect();
         match errors.first() {
             Some(first) => {

@@ -22,6 +22,7 @@
 //! | `group_text.rs` | the compressed lines of a group |
 //! | `handed_page.rs` | the series of the last page, for the next owner |
 //! | `owed_markers.rs` | the staleness markers that receivers have refused |
+//! | `merged_targets.rs` | the warning about different targets that `excluded_labels` makes one |
 //! | `series_rules.rs` | relabeling rules for the series of pages |
 //! | `shape.rs` | the order of a series' labels, computed once for many series |
 //! | `settings.rs` | how the targets of a component are scraped, and the series that the agent adds |
@@ -42,6 +43,7 @@ mod handed_page;
 mod in_flight;
 mod inflate;
 mod known_series;
+mod merged_targets;
 mod metrics;
 mod owed_markers;
 mod page;
@@ -77,6 +79,7 @@ pub use target_labels::TargetLabels;
 /// Items for the agent's other crates. They are no API, and may change in any version.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::merged_targets::MergedTargets;
     pub use crate::scraper::job_targets::JobTargets;
     pub use crate::scraper::preparation::{Preparation, Prepared};
     pub use crate::scraper::table::TargetChanges;

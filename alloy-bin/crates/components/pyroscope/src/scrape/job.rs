@@ -27,6 +27,8 @@ pub(super) struct Job {
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Jobs {
     pub(super) key: u64,
+    /// The key that the target would have without excluded labels.
+    pub(super) whole_key: u64,
     /// The address, for users.
     pub(super) name: String,
     pub(super) zone: Option<Arc<str>>,
@@ -61,6 +63,7 @@ impl Jobs {
     ) -> Result<Self, String> {
         let mut jobs = Jobs {
             key: target.key_without(excluded),
+            whole_key: target.key(),
             name: String::new(),
             zone: None,
             all: Vec::new(),

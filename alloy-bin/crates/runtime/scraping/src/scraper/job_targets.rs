@@ -1,6 +1,7 @@
 //! [`JobTargets`]: turns each new list of a job's targets into changes for the scraper.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +10,8 @@ use super::job::{Job, JobSettings};
 use super::listed::Listed;
 use super::preparation::Preparation;
 use super::table::TargetChanges;
-use crate::SpecError;
+use crate::merged_targets::MergedTargets;
+use crate::{Spec, SpecError};
 use alloy_component::internal::Derived;
 use alloy_component::{Fanout, SharedTarget};
 use alloy_config::Object;
@@ -23,13 +25,19 @@ pub struct JobTargets {
     outcomes: Derived<Outcome>,
     interval_max: Duration,
     problem: Option<(usize, Box<SpecError>)>,
+    merged: MergedTargets,
 }
 
 /// The result of preparing a target.
 enum Outcome {
     Dropped,
     Invalid(Box<SpecError>),
-    Accepted { key: u64, interval_ms: u32 },
+    Accepted {
+        key: u64,
+        interval_ms: u32,
+        /// A hash of the URL and the labels. Two bytes take no further memory.
+        variant: u16,
+    },
 }
 
 impl Outcome {
@@ -67,6 +75,8 @@ impl JobTargets {
         };
         self.set_targets(&job, targets, changes);
         self.summarize();
+        let (name, excluded) = (&job.preparation.name, job.preparation.excluded_labels());
+        self.merged.check(name, excluded, self.variants());
         if options.target_limit > 0 {
             let count = self.keys().collect::<HashSet<u64>>().len();
             settings.excess = (count > options.target_limit).then_some(count);
@@ -105,6 +115,14 @@ impl JobTargets {
         entries.filter_map(|(_, outcome)| outcome.key())
     }
 
+    fn variants(&self) -> impl Iterator<Item = (u64, u64)> {
+        let entries = self.outcomes.entries().iter();
+        entries.filter_map(|(_, outcome)| match *outcome {
+            Outcome::Accepted { key, variant, .. } => Some((key, variant.into())),
+            Outcome::Dropped | Outcome::Invalid(_) => None,
+        })
+    }
+
     fn set_targets<'a>(
         &mut self,
         job: &Arc<Job>,
@@ -119,7 +137,7 @@ impl JobTargets {
                 Ok(None) => Outcome::Dropped,
                 Err(error) => Outcome::Invalid(Box::new(error)),
                 Ok(Some(prepared)) => {
-                    let key = prepared.spec.key;
+                    let (key, variant) = (prepared.spec.key, variant(&prepared.spec));
                     let interval_ms = prepared
                         .pace
                         .interval
@@ -127,7 +145,11 @@ impl JobTargets {
                         .try_into()
                         .unwrap_or(u32::MAX);
                     new.insert(key, listed(target).describe_as(prepared));
-                    Outcome::Accepted { key, interval_ms }
+                    Outcome::Accepted {
+                        key,
+                        interval_ms,
+                        variant,
+                    }
                 }
             });
         let mut open: BTreeSet<u64> = new.keys().copied().collect();
@@ -162,4 +184,10 @@ impl JobTargets {
         }
         self.interval_max = Duration::from_millis(longest_ms.into());
     }
+}
+
+fn variant(spec: &Spec) -> u16 {
+    let mut hasher = DefaultHasher::new();
+    (&spec.name, spec.labels.packed()).hash(&mut hasher);
+    hasher.finish() as u16
 }

@@ -56,6 +56,10 @@ impl Preparation {
         Preparation { rules, ..self }
     }
 
+    pub(super) fn excluded_labels(&self) -> &[String] {
+        &self.common.excluded_labels
+    }
+
     /// Returns the prepared target, or `None` if a rule drops it.
     pub fn prepare(&self, target: &SharedTarget) -> Result<Option<Prepared>, SpecError> {
         target.read(|pairs| {
