@@ -99,6 +99,12 @@ impl JobTargets {
         self.outcomes.entries().len()
     }
 
+    /// Returns true if there is no target, or the rules drop all.
+    pub fn is_empty(&self) -> bool {
+        let mut entries = self.outcomes.entries().iter();
+        entries.all(|(_, outcome)| matches!(outcome, Outcome::Dropped))
+    }
+
     /// Returns the longest interval of a target.
     pub fn interval_max(&self) -> Duration {
         self.interval_max

@@ -14,7 +14,9 @@ use super::monitor::Monitors;
 use super::state::State;
 use crate::rounds::{PAUSE_MAX, next_round, pause};
 use alloy_component::internal::long_work;
-use alloy_component::{Component, Context, Current, ExportType, Health, SharedTarget};
+use alloy_component::{
+    Component, Condition, Context, Current, ExportType, Fault, Health, SharedTarget,
+};
 use alloy_formats::telemetry::{Page, write_metrics};
 use alloy_kube_client::Api;
 use alloy_scraping::scraper::Scraper;
@@ -26,6 +28,13 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 /// The maximum number of problems in the health message. The log contains all of them.
 const PROBLEMS_SHOWN: usize = 5;
 
+/// A Deployment may be scaled to zero, so this is no fault by itself.
+const NO_TARGETS: Fault = Fault::notice(
+    "Monitor without targets",
+    "monitors have no targets",
+    "Compare their selectors, namespaces and port names with the objects, unless these come later. The agent's log names all such monitors.",
+);
+
 /// The component for one kind of monitor.
 pub struct Operator<M: Monitors> {
     id: Arc<str>,
@@ -35,6 +44,7 @@ pub struct Operator<M: Monitors> {
     updated: Notify,
     monitors: AtomicUsize,
     problems: AtomicUsize,
+    no_targets: Condition,
 }
 
 #[async_trait]
@@ -55,6 +65,7 @@ impl<M: Monitors> Component for Operator<M> {
             updated: Notify::new(),
             monitors: AtomicUsize::new(0),
             problems: AtomicUsize::new(0),
+            no_targets: Condition::default(),
         })
     }
 
@@ -157,10 +168,30 @@ impl<M: Monitors> Operator<M> {
         state.has_begun = true;
         let has_changed = long_work(|| state.find(&self.scraper));
         self.show(state);
+        if has_changed {
+            self.show_empty_jobs(state);
+        }
         if is_known {
             self.health.discovered(REFRESH_INTERVAL);
         }
         has_changed
+    }
+
+    /// Lists the jobs without targets. The text is limited, so the newest come first.
+    fn show_empty_jobs(&self, state: &mut State<M>) {
+        let jobs = state.empty_jobs();
+        let (mut known, mut new): (Vec<_>, Vec<_>) = jobs
+            .map(|(job, reason)| format!("{job}: {reason}"))
+            .partition(|text| state.shown_empty.contains(text));
+        for job in &new {
+            tracing::info!(component_id = &*self.id, job, "a monitor has no targets");
+        }
+        known.sort_by_cached_key(|text| state.shown_empty.iter().position(|old| old == text));
+        new.append(&mut known);
+        let detail = format!("{} in all; {}", new.len(), new.join("; "));
+        self.no_targets
+            .set(&NO_TARGETS, (!new.is_empty()).then_some(detail));
+        state.shown_empty = new;
     }
 
     fn show(&self, state: &mut State<M>) {

@@ -23,7 +23,7 @@ use alloy_scraping::scraper::{Options, duration};
 pub(super) struct Job {
     pub(super) name: Arc<str>,
     pub(super) finding: Finding,
-    rules: Rules,
+    pub(super) rules: Rules,
     pub(super) options: Arc<Options>,
 }
 

@@ -7,10 +7,12 @@ use std::time::Duration;
 
 use super::finding::{Finding, Selection};
 use super::job::Job;
+use super::no_targets;
 use super::places::{Origin, Places, Watch};
 use alloy_component::{Fanout, SharedTarget};
 use alloy_formats::telemetry::SampleBatch;
 use alloy_kube_client::internal::namespace_of;
+use alloy_relabel::Rules;
 use alloy_scraping::internal::{JobTargets, Preparation, TargetChanges};
 
 /// The jobs whose targets are known.
@@ -33,6 +35,8 @@ struct MatchedJob {
     /// True if the job or its groups have changed since `targets` was updated.
     has_changed: bool,
     targets: JobTargets,
+    /// The reason why `targets` is empty, if it is.
+    why_empty: Option<String>,
 }
 
 /// The indexes of jobs, by the ID of a watch and a namespace that they select from. `None` means all namespaces.
@@ -87,10 +91,11 @@ impl Matching {
         }
     }
 
-    /// Returns the changes for the scraper, or `None` if no job has changed.
+    /// Returns the changes for the scraper, or `None` if no job has changed. `rules` are those of the component.
     pub(super) fn take_changes(
         &mut self,
         preparation: impl Fn(&Job) -> Preparation,
+        rules: &Rules,
         receivers: &Fanout<SampleBatch>,
     ) -> Option<TargetChanges> {
         let mut changes: Option<TargetChanges> = None;
@@ -104,9 +109,11 @@ impl Matching {
                 preparation(&matched.job),
                 &matched.job.options,
                 receivers,
-                found.map(SharedTarget::object),
+                found.clone().map(SharedTarget::object),
                 changes.get_or_insert_default(),
             );
+            let reason = || no_targets::reason(&matched.job, rules, matched.groups.len(), found);
+            matched.why_empty = matched.targets.is_empty().then(reason);
         }
         changes
     }
@@ -125,6 +132,12 @@ impl Matching {
             .iter()
             .map(|matched| matched.targets.interval_max());
         intervals.max().unwrap_or_default()
+    }
+
+    /// Returns the name of each job without targets, with the reason.
+    pub(super) fn empty_jobs(&self) -> impl Iterator<Item = (&Arc<str>, &str)> {
+        let jobs = self.jobs.iter();
+        jobs.filter_map(|matched| Some((&matched.job.name, matched.why_empty.as_deref()?)))
     }
 
     /// Returns a message for each job with targets that cannot be scraped.
@@ -148,6 +161,7 @@ impl MatchedJob {
             groups: BTreeMap::new(),
             has_changed: true,
             targets: JobTargets::default(),
+            why_empty: None,
         }
     }
 

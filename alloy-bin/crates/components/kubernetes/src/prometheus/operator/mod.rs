@@ -15,6 +15,7 @@
 //! | `finding.rs`, `places.rs` | where a job finds targets, and how these places are watched |
 //! | `state.rs` | the known monitors and their jobs |
 //! | `matching.rs` | the targets of each job; passes a changed object to the jobs that select it |
+//! | `no_targets.rs` | the reason why a job has no targets |
 //! | `component.rs` | the component: watches for changes, and passes them to the scraper |
 
 mod arguments;
@@ -27,6 +28,7 @@ mod generate;
 mod job;
 mod matching;
 mod monitor;
+mod no_targets;
 mod places;
 mod probe;
 mod scrape_config;

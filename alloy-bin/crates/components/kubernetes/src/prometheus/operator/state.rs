@@ -27,6 +27,8 @@ pub(super) struct State<M: Monitors> {
     pub(super) has_begun: bool,
     /// The problems that were last reported.
     pub(super) shown: BTreeSet<String>,
+    /// The jobs without targets as they were last reported, the newest first.
+    pub(super) shown_empty: Vec<String>,
     receivers: Fanout<SampleBatch>,
     /// The stores of monitors by namespace. An empty name means all namespaces.
     stores: BTreeMap<String, Arc<Store<Monitor<M>>>>,
@@ -86,6 +88,7 @@ impl<M: Monitors> State<M> {
             since: Instant::now(),
             has_begun: false,
             shown: BTreeSet::new(),
+            shown_empty: Vec::new(),
             made: BTreeMap::new(),
             generations: None,
             unlisted: BTreeSet::new(),
@@ -100,6 +103,7 @@ impl<M: Monitors> State<M> {
         let State {
             has_begun,
             shown,
+            shown_empty,
             places,
             matching,
             ..
@@ -109,6 +113,7 @@ impl<M: Monitors> State<M> {
         Ok(State {
             has_begun,
             shown,
+            shown_empty,
             places,
             matching,
             ..state
@@ -210,7 +215,10 @@ impl<M: Monitors> State<M> {
         } = &*self.arguments;
         let preparation =
             |job: &Job| job.preparation(rules, &clustering.excluded_labels, scraper.zone_labels());
-        let Some(changes) = self.matching.take_changes(preparation, &self.receivers) else {
+        let Some(changes) = self
+            .matching
+            .take_changes(preparation, rules, &self.receivers)
+        else {
             return false;
         };
         let fallback = clustering.falls_back.then(|| self.arguments.interval());
@@ -233,6 +241,11 @@ impl<M: Monitors> State<M> {
                 .map(move |problem| format!("{key}: {problem}"))
         });
         made.chain(self.matching.problems()).collect()
+    }
+
+    /// Returns the name of each job without targets, with the reason.
+    pub(super) fn empty_jobs(&self) -> impl Iterator<Item = (&Arc<str>, &str)> {
+        self.matching.empty_jobs()
     }
 
     /// Returns the number of targets before the rules.

@@ -146,6 +146,37 @@ fn service_monitor(spec: Json, arguments: Json) -> Made {
 }
 
 #[test]
+fn a_job_without_targets_has_a_reason() {
+    let spec =
+        json!({"selector": {"matchLabels": {"app": "web"}}, "endpoints": [{"port": "metircs"}]});
+    let made = service_monitor(spec, json!({}));
+    let target = |phase| {
+        alloy_component::SharedTarget::from(Target::from_pairs([
+            ("__meta_kubernetes_service_label_app", "web"),
+            ("__meta_kubernetes_service_labelpresent_app", "true"),
+            ("__meta_kubernetes_endpoint_port_name", "metrics"),
+            ("__meta_kubernetes_pod_phase", phase),
+        ]))
+    };
+    let reason = |objects, targets: &[_]| {
+        no_targets::reason(&made.jobs[0], &Rules::default(), objects, targets.iter())
+    };
+    assert_eq!(
+        reason(0, &[]),
+        "nothing in shop matches the selector {app in (web)}"
+    );
+    assert_eq!(
+        reason(1, &[]),
+        "the selected objects have no addresses or ports"
+    );
+    let dropped = reason(1, &[target("Running")]);
+    assert!(
+        dropped.contains("port_name") && dropped.contains("metircs"),
+        "{dropped}"
+    );
+}
+
+#[test]
 fn what_is_wrong_is_named_and_the_rest_goes_on() {
     let check = |endpoint: Json, problem: &str| {
         let spec = json!({"selector": {}, "endpoints": [{"port": "a"}, endpoint]});
