@@ -113,6 +113,35 @@ fn alone(folder: &Path, text: &str) -> (Process, SocketAddr) {
     (Process::start(start).expect("it starts"), address)
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn rules_that_drop_everything_are_wrong_wherever_they_stand() {
+    let targets = Targets::start(20, 1).await.expect("a free port");
+    let store = Receiver::start().await.expect("a port");
+    let all = "action = \"drop\"; source_labels = [\"__name__\"]; regex = \".*\"";
+    let none = "action = \"drop\"; source_labels = [\"__name__\"]; regex = \"none\"";
+    let places = [
+        ("prometheus.relabel.a", all, none),
+        ("prometheus.remote_write.a", none, all),
+    ];
+    let agents = places.map(|(id, before, inside)| {
+        let text = format!(
+            "prometheus.scrape \"a\" {{; targets = {}; forward_to = [prometheus.relabel.a.receiver]; \
+             scrape_interval = \"2s\"; scrape_timeout = \"2s\"; }}; \
+             prometheus.relabel \"a\" {{; forward_to = [prometheus.remote_write.a.receiver]; rule {{; {before}; }}; }}; \
+             prometheus.remote_write \"a\" {{; endpoint {{; url = {:?}; write_relabel_config {{; {inside}; }}; }}; }}",
+            targets.to_configuration(),
+            store.write_url()
+        );
+        let folder = tempfile::tempdir().expect("a folder");
+        (alone(folder.path(), &text), id, folder)
+    });
+    for ((agent, address), id, _) in &agents {
+        let wanted = ["warning: Flow stopped (", &format!("{id}: its rules")];
+        let code = tokio::task::block_in_place(|| until(agent, *address, &wanted));
+        assert_eq!(code, Some(1));
+    }
+}
+
 #[test]
 fn an_excluded_label_that_merges_targets_is_named() {
     let scrapers = [

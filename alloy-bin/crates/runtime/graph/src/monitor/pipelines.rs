@@ -113,7 +113,9 @@ impl Pipelines {
             reading.is_connected = self.is_connected(index);
             reading.has_suppliers = !place.suppliers.is_empty();
             let is_idle = |sink: &usize| readings.get(*sink).is_some_and(|sink| sink.taken == 0);
-            reading.leads_to_idle_sinks = place.sinks.iter().all(is_idle);
+            // A sink with rules is idle if these drop all that it takes.
+            reading.leads_to_idle_sinks = place.live.account().flow() == Flow::FiltersAndStores
+                || place.sinks.iter().all(is_idle);
             if let Some(own) = keys.get(&reading.id) {
                 (reading.keys, reading.origins) = (Some(own.count), Some(own.count));
                 reading.is_shared = own.are_shared && has_others;

@@ -192,12 +192,13 @@ impl History {
     pub(super) fn drops_shared_samples(&self) -> bool {
         let Reading {
             interval,
+            role,
             is_shared,
             leads_to_idle_sinks,
             ..
         } = self.last;
         let passed = self.shares.get(&Measure::Passed);
-        interval.is_some()
+        (interval.is_some() || role == Role::Sink)
             && is_shared
             && leads_to_idle_sinks
             && passed.and_then(Share::never_succeeds).is_some()
@@ -243,19 +244,24 @@ impl History {
             return None;
         }
         // Lines may all be unwanted for a night. The same targets bring the same samples at any time.
-        let is_constant = interval.is_some() && !self.last.is_shared;
+        let is_constant = interval.is_some();
         let (text, is_fault) = if let Some((low, percent)) = share.collapsed() {
             let text = figures(low, "items are passed on", percent);
-            (text, self.normal_origins == self.last.origins)
+            (
+                text,
+                is_constant && self.normal_origins == self.last.origins,
+            )
         } else {
             let least = if interval.is_some() { 1 } else { FAILURES_MIN };
             let tried = share.never_succeeds().filter(|tried| *tried >= least)?;
             let text = format!("0 of {tried} items are passed on");
-            (text, self.last.leads_to_idle_sinks)
+            // The rules of a sink have only samples, wherever these come from.
+            let has_samples = is_constant || self.last.role == Role::Sink;
+            (text, has_samples && self.last.leads_to_idle_sinks)
         };
         let cause = share.collapsed().and(share.suspect());
         let mut finding = Finding::new(id, FLOW_STOPPED, text).after(cause);
-        if is_constant && is_fault {
+        if is_fault && !self.last.is_shared {
             finding.warn();
         }
         Some(finding)

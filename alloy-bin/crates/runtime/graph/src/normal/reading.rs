@@ -14,7 +14,7 @@ pub(crate) struct Reading {
     pub(crate) effect: Effect,
     /// True if the component is on a way from a source to a sink.
     pub(crate) is_connected: bool,
-    /// True if no sink behind the component has ever got an item.
+    /// True if no sink behind the component has ever got an item, or if it is a sink with rules of its own.
     pub(crate) leads_to_idle_sinks: bool,
     /// True if it gets targets or other values from other components.
     pub(crate) has_suppliers: bool,
