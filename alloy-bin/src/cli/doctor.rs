@@ -105,13 +105,14 @@ fn ask(agent: &Agent) -> anyhow::Result<Value> {
 
 impl Diagnosis {
     fn new(answer: Value, gate: &Gate, flags: &Flags) -> Self {
-        let counts = |problem: &&Value| {
-            let title = text(problem, "title");
-            let is_ignored = flags
+        let is_ignored = |title: &str| {
+            flags
                 .ignore
                 .iter()
-                .any(|ignored| ignored.eq_ignore_ascii_case(&title));
-            problem["severity"] != "notice" && !is_ignored
+                .any(|one| one.eq_ignore_ascii_case(title))
+        };
+        let counts = |problem: &&Value| {
+            problem["severity"] != "notice" && !is_ignored(&text(problem, "title"))
         };
         let problems = items(&answer, "problems").iter().filter(counts).count();
         let is_refused = flags.wait.is_some() && gate.is_refused(&answer);
@@ -120,6 +121,9 @@ impl Diagnosis {
             awaited = gate.awaited_configuration(&answer);
             if !flags.only_configuration {
                 awaited.extend(gate::awaited_data(&answer));
+                if gate::is_spreading(&answer) && !is_ignored(gate::DIFFERENCE) {
+                    awaited.push("the same configuration on all members".to_owned());
+                }
             }
         }
         Diagnosis {

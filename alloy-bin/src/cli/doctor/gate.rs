@@ -8,6 +8,9 @@ use serde_json::Value;
 
 use super::super::cluster::{items, text};
 
+/// The title of the entry for members with different configurations.
+pub(super) const DIFFERENCE: &str = "Configurations differ";
+
 /// The conditions, apart from the absence of problems.
 pub(super) struct Gate {
     /// The SHA-256 of each expected file, by its name. Empty if any configuration will do.
@@ -89,6 +92,12 @@ pub(super) fn awaited_data(answer: &Value) -> Vec<String> {
         .keys()
         .map(|sink| format!("a delivery by {sink}"))
         .collect()
+}
+
+/// Returns true if a change has not reached all members. That is only a notice at first, but no end of a deployment.
+pub(super) fn is_spreading(answer: &Value) -> bool {
+    let mut problems = items(answer, "problems").iter();
+    problems.any(|problem| problem["title"] == DIFFERENCE)
 }
 
 fn members(answer: &Value) -> impl Iterator<Item = (&String, &Value)> {

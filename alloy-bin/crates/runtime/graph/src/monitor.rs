@@ -4,10 +4,12 @@
 //! | --- | --- |
 //! | `pipelines.rs` | the ways of data through the graph, and the readings of its components |
 //! | `senders.rs` | the external labels of shared data, which members compare |
+//! | `spread.rs` | the time for which members have had different configurations |
 //! | `twice.rs` | targets and files that two components or two members collect |
 
 mod pipelines;
 mod senders;
+mod spread;
 mod twice;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,6 +22,7 @@ use alloy_server::internal::{Progress, Sink};
 use alloy_system::{Condition, now_s};
 
 pub(super) use self::pipelines::Pipelines;
+use self::spread::Spread;
 use self::twice::Twice;
 use super::live::Live;
 use super::normal::{Finding, NO_TARGETS, Normal, Purpose, Reading, Reload, Role};
@@ -34,6 +37,7 @@ pub(super) struct Monitor {
     ownership: Ownership,
     normal: Normal,
     twice: Twice,
+    spread: Spread,
     /// The entries by component and message. One component may have several stages that fail.
     listed: BTreeMap<(Arc<str>, &'static str), Vec<Condition>>,
     period_began: Instant,
@@ -50,6 +54,7 @@ impl Monitor {
             ownership,
             normal: Normal::new(now()),
             twice: Twice::default(),
+            spread: Spread::default(),
             listed: BTreeMap::new(),
             period_began: now(),
             earlier_streams: BTreeMap::new(),
@@ -78,6 +83,7 @@ impl Monitor {
         }
         findings.extend(self.twice.findings(pipelines, &self.ownership));
         self.list(pipelines, findings);
+        self.observe_versions();
     }
 
     /// Handles a reload that has started or changed these components. [`Monitor::observe`] comes right before it.
@@ -115,6 +121,7 @@ impl Monitor {
     pub(super) fn progress(&self, pipelines: &Pipelines) -> Progress {
         let mut progress = Progress {
             is_comparing: self.has_reloaded && !self.normal.has_observed(),
+            has_lasting_difference: self.spread.has_stalled(now()),
             unshared: twice::unshared(pipelines, &self.ownership),
             senders: senders::of_shared_data(pipelines, &self.ownership),
             ..Progress::default()
@@ -152,6 +159,16 @@ impl Monitor {
             reading.streams = reading.streams.max(earlier.unwrap_or(0));
         }
         readings
+    }
+
+    fn observe_versions(&mut self) {
+        // The members that wait for a trial get their time when it has ended.
+        let statuses = self.ownership.rollout_statuses();
+        let is_trying = statuses.iter().any(|(_, status)| status.is_pending());
+        let peers = self.ownership.peers().into_iter();
+        let versions = peers.map(|peer| peer.configuration);
+        let versions = versions.filter(|version| !version.is_empty() && !is_trying);
+        self.spread.handle_versions(now(), versions);
     }
 
     fn begin_period(&mut self, pipelines: &Pipelines) {

@@ -20,6 +20,9 @@ pub struct Progress {
     pub has_refused: bool,
     /// True until the time after a reload has been compared with the time before.
     pub is_comparing: bool,
+    /// True if members have had different configurations for longer than a change takes.
+    #[serde(skip)]
+    pub has_lasting_difference: bool,
     /// The components that deliver data.
     pub sinks: Vec<Sink>,
     /// The components that scrape without sharing their targets.

@@ -141,7 +141,7 @@ fn report(state: &State) -> Report {
 
 /// Returns the problems of this member, except for its targets that are down.
 fn list(state: &State) -> Vec<Problem> {
-    let mut problems = membership::list(&state.ownership);
+    let mut problems = membership::list(&state.ownership, &*state.components);
     if let Some(errors) = state.components.refused_configuration() {
         let advice = "The previous configuration continues to run. Correct the new one before the agent restarts: \
                       without --config.staged-rollout, it would start with these files, or not at all.";

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use jiff::{SignedDuration, Timestamp};
 
 use super::{Problem, page_of};
+use crate::Components;
 use alloy_ownership::internal::is_handover_only;
 use alloy_ownership::{Change, KeyFault, KeyFaultKind, Ownership, Standing};
 use alloy_system::Severity::{self, Error, Notice, Warning};
@@ -14,7 +15,7 @@ use alloy_system::Severity::{self, Error, Notice, Warning};
 const DOWN_MEMBER_SHOWN: SignedDuration = SignedDuration::from_mins(5);
 
 /// Returns the problems that follow from this member's view of the cluster.
-pub(super) fn list(ownership: &Ownership) -> Vec<Problem> {
+pub(super) fn list(ownership: &Ownership, components: &dyn Components) -> Vec<Problem> {
     let mut problems: Vec<Problem> = ownership
         .standing()
         .and_then(of_standing)
@@ -72,10 +73,19 @@ pub(super) fn list(ownership: &Ownership) -> Vec<Problem> {
     let statuses = ownership.rollout_statuses();
     let is_rolling_out = statuses.iter().any(|(_, status)| status.is_pending());
     if !drift.is_empty() && !is_rolling_out {
-        let advice = "Give all members the same configuration and reload them.";
+        let (severity, advice) = match components.progress().has_lasting_difference {
+            true => (
+                Warning,
+                "Give all members the same configuration and reload them.",
+            ),
+            false => (
+                Notice,
+                "A change may be on its way. This becomes a warning if no member follows for three minutes.",
+            ),
+        };
         let detail = format!("another one runs on {}", drift.join(", "));
         problems.push(Problem::new(
-            Warning,
+            severity,
             "Configurations differ",
             detail,
             advice,
