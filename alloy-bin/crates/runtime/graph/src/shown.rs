@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use alloy_component::Account;
-use alloy_config::{Argument, Value, shown_exports};
+use alloy_config::{Argument, Content, Value, shown_exports};
 
 use super::live::Live;
 use super::node::{Node, Role};
@@ -112,6 +112,20 @@ impl alloy_server::Components for Graph {
             arguments,
             exports: shown_exports(&live.context.exports.value()),
         })
+    }
+
+    fn arguments(&self, id: &str, elements_max: usize) -> Option<Vec<serde_json::Value>> {
+        let components = self.live_components();
+        let live = components.iter().find(|live| **live.id() == *id)?;
+        let shown = |argument: &Argument| {
+            let mut argument = argument.clone();
+            if let Content::Value(Value::Array(all)) = &argument.content {
+                let first = Value::array(all.iter().take(elements_max).cloned());
+                argument.content = Content::Value(first);
+            }
+            argument.to_json()
+        };
+        Some(live.arguments().iter().map(shown).collect())
     }
 
     fn sources(&self) -> Vec<(String, String)> {

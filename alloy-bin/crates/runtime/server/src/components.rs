@@ -63,6 +63,12 @@ pub trait Components: Send + Sync {
     /// Returns the details of a component, or `None` if there is no component with this id.
     fn details(&self, id: &str) -> Option<Details>;
 
+    /// Returns the arguments of [`Components::details`]. Lists may end after `elements_max` elements.
+    #[doc(hidden)]
+    fn arguments(&self, id: &str, _elements_max: usize) -> Option<Vec<serde_json::Value>> {
+        Some(self.details(id)?.arguments)
+    }
+
     /// Returns the texts of the configuration with the names of their files. Parts that may be
     /// secret are removed.
     fn sources(&self) -> Vec<(String, String)>;

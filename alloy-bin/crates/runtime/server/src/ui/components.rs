@@ -8,7 +8,7 @@ use maud::{Markup, html};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::super::components::{Component, Details};
+use super::super::components::Component;
 use super::super::problems::of_cluster;
 use super::super::routes::State;
 use super::drawing::path_of;
@@ -55,11 +55,17 @@ pub(super) async fn configuration(Extract(state): Extract<Arc<State>>) -> Respon
     let components = state.components.list();
     let all = components
         .iter()
-        .filter_map(|one| state.components.details(&one.id()));
+        // One more element tells that a list is cut.
+        .filter_map(|one| {
+            Some((
+                one,
+                state.components.arguments(&one.id(), ELEMENTS_MAX + 1)?,
+            ))
+        });
     let body = html! {
         p .faint { "These components run on this agent. Expressions are evaluated, secrets are hidden, and long lists are cut." }
         pre .mono tabindex="0" {
-            @for Details { component, arguments, .. } in all {
+            @for (component, arguments) in all {
                 span .faint { "// " (link(&component.id())) ", " (component.position) } "\n"
                 (component.name) " \"" (component.label) "\" {\n" (lines(&arguments, 1)) "}\n\n"
             }

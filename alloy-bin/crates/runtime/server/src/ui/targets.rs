@@ -17,7 +17,7 @@ use alloy_ownership::KeyFacts;
 
 /// The rows that are loaded at a time. The browser loads more when the user scrolls near the end.
 const ROWS: usize = 100;
-/// The most jobs that are shown, the largest first.
+/// The most jobs that are shown.
 const JOBS_MAX: usize = 20;
 
 /// The query of the page. A form sends empty texts for fields that are not set.
@@ -104,7 +104,13 @@ pub(super) async fn page(
     framed(&state, "/targets", "Targets", &body)
 }
 
-/// Renders the jobs with the most samples.
+/// Returns the place of a job in the list: those that are wholly down, then by targets that are down, then by samples.
+fn place(counts: &Counts, samples: u64) -> impl Ord + use<> {
+    let is_wholly_down = counts.down > 0 && counts.up == 0;
+    std::cmp::Reverse((is_wholly_down, counts.down, samples))
+}
+
+/// Renders the jobs that fail, and then the largest.
 fn jobs(targets: &[Target]) -> Markup {
     let mut by_job: BTreeMap<&str, Vec<&Target>> = BTreeMap::new();
     for target in targets {
@@ -117,9 +123,11 @@ fn jobs(targets: &[Target]) -> Markup {
         let samples: u64 = targets.iter().map(|target| target.samples()).sum();
         jobs.push((samples, job, targets));
     }
-    jobs.sort_by_key(|(samples, _, _)| std::cmp::Reverse(*samples));
+    jobs.sort_by_cached_key(|(samples, _, targets)| {
+        place(&Counts::of(targets.iter().copied()), *samples)
+    });
     html! {
-        h2 { "Jobs" @if jobs.len() > JOBS_MAX { " (the " (JOBS_MAX) " largest of " (jobs.len()) ")" } }
+        h2 { "Jobs" @if jobs.len() > JOBS_MAX { " (" (JOBS_MAX) " of " (jobs.len()) ": those that fail, then the largest)" } }
         div .scroll tabindex="0" role="region" aria-label="Jobs" {
             table {
                 thead { tr {
@@ -201,5 +209,15 @@ mod tests {
             [5, 1500, 180_000].map(milliseconds),
             ["5 ms", "1.5 s", "3 min"]
         );
+    }
+
+    #[test]
+    fn jobs_that_fail_come_before_large_ones() {
+        let jobs = [(0, 1, 0), (50, 3, 10), (50, 1, 99), (9, 0, 900), (9, 0, 1)];
+        let places = jobs.map(|(up, down, samples)| {
+            let unknown = 0;
+            place(&Counts { up, down, unknown }, samples)
+        });
+        assert!(places.is_sorted());
     }
 }
