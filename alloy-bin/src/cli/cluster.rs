@@ -216,6 +216,10 @@ fn ask(agent: &Agent, method: Method, path: &str, patience: Duration) -> anyhow:
         let status = response.status();
         let body = read(response, ANSWER_BYTES_MAX).await?;
         anyhow::ensure!(
+            status != http::StatusCode::UNAUTHORIZED,
+            "{status}: give the agent's user name and password in the file of --http.config-file"
+        );
+        anyhow::ensure!(
             status.is_success(),
             "{status}: {}",
             String::from_utf8_lossy(&body).trim_end()

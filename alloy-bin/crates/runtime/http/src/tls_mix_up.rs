@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::io;
 
-use rustls::InvalidMessage;
+use rustls::{CertificateError, InvalidMessage};
 
 const PLAIN_SERVER: &str = "TLS mix-up: the server answers in plain text; use http:// or turn TLS off here, or turn it on there";
 const TLS_SERVER: &str =
@@ -33,6 +33,35 @@ pub fn explain_tls_failure(error: anyhow::Error) -> anyhow::Error {
         true => error.context(PLAIN_SERVER),
         false => error,
     }
+}
+
+/// Writes the names of a certificate as plain text, if a handshake has failed because of them. The library writes
+/// `DnsName("a")`.
+pub(super) fn with_plain_names(
+    error: Box<dyn Error + Send + Sync>,
+) -> Box<dyn Error + Send + Sync> {
+    let found = causes(&*error).find_map(|cause| match cause.downcast_ref()? {
+        rustls::Error::InvalidCertificate(CertificateError::NotValidForNameContext {
+            expected,
+            presented,
+        }) => Some((expected.clone(), presented.clone())),
+        _ => None,
+    });
+    let Some((expected, presented)) = found else {
+        return error;
+    };
+    let plain = |name: &String| {
+        let inside = name
+            .split_once('(')
+            .and_then(|(_, rest)| rest.strip_suffix(')'));
+        inside.unwrap_or(name).to_owned()
+    };
+    let presented = presented.iter().map(plain).collect();
+    let error = CertificateError::NotValidForNameContext {
+        expected,
+        presented,
+    };
+    io::Error::new(io::ErrorKind::InvalidData, rustls::Error::from(error)).into()
 }
 
 /// Adds a hint to the error of a request without TLS, if the server has closed the connection.

@@ -37,7 +37,7 @@ use super::repeat::{REPEATS_MAX, Repeat, is_late};
 use super::sockets::{CannotConnect, Sockets};
 use super::stream::Stream;
 use super::tls;
-use super::tls_mix_up::{explain_plain_failure, explain_tls_failure};
+use super::tls_mix_up::{explain_plain_failure, explain_tls_failure, with_plain_names};
 use super::watched::Watched;
 
 /// The idle connections that are kept for one host: one for each lane of an endpoint, and OTLP has
@@ -485,7 +485,7 @@ impl Connector {
             Some(tls) if uri.scheme() == Some(&Scheme::HTTPS) => {
                 let mut tls =
                     HttpsConnector::new(way, tls.to_server.clone(), true, tls.names.clone());
-                Ok(Stream::new(tls.call(uri).await?))
+                Ok(Stream::new(tls.call(uri).await.map_err(with_plain_names)?))
             }
             _ => Ok(Stream::new(way.call(uri).await.map_err(Into::into)?)),
         }

@@ -232,7 +232,12 @@ impl Api {
                     .trim()
                     .to_owned()
             };
-            let message = if status.message.is_empty() {
+            let is_unknown_kind =
+                code == 404 && path.starts_with("/apis/") && status.message.is_empty();
+            let message = if is_unknown_kind {
+                "it does not know this kind of resource; install its CustomResourceDefinition"
+                    .to_owned()
+            } else if status.message.is_empty() {
                 text()
             } else {
                 status.message

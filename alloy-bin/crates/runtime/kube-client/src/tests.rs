@@ -94,6 +94,17 @@ async fn a_refusal_is_an_answer_and_an_outage_is_none() {
 }
 
 #[tokio::test]
+async fn a_missing_definition_of_a_resource_is_named() {
+    let (api, _server) = api([("/apis/a/v1/b", 404, "404 page not found".to_owned())]).await;
+    let problem = api.get::<u32>("/apis/a/v1/b").await.unwrap_err();
+    assert!(
+        problem
+            .to_string()
+            .ends_with("its CustomResourceDefinition")
+    );
+}
+
+#[tokio::test]
 async fn a_watch_goes_on_where_it_was_and_lists_anew_when_that_is_forgotten() {
     let bookmark =
         r#"{"kind": "Thing", "metadata": {"resourceVersion": "9", "creationTimestamp": null}}"#;

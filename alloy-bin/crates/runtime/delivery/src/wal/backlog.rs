@@ -71,6 +71,10 @@ impl Backlog {
         let per_second =
             (log.lag_bytes - bytes_then) as f64 / now.duration_since(since).as_secs_f64();
         let left_s = log.limit_bytes.saturating_sub(log.lag_bytes) as f64 / per_second;
+        // The growth of a minute says nothing about next week.
+        if left_s > 7.0 * 86_400.0 {
+            return Some((GROWS, behind));
+        }
         Some((
             GROWS,
             format!(

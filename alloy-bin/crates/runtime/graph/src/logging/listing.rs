@@ -40,6 +40,12 @@ struct Line {
 }
 
 impl Visit for Line {
+    fn record_str(&mut self, field: &Field, value: &str) {
+        if !value.is_empty() {
+            self.record_debug(field, &value);
+        }
+    }
+
     fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
         match field.name() {
             "message" => self.message = format!("{value:?}"),
@@ -62,7 +68,7 @@ mod tests {
         let account = Account::new("a".into(), Flow::Source);
         tracing::subscriber::with_default(tracing_subscriber::registry().with(Listing), || {
             account.enter(|| {
-                tracing::warn!(component_id = "a", path = "/x", "a new fault");
+                tracing::warn!(component_id = "a", path = "/x", member = "", "a new fault");
                 tracing::warn!(problem = false, "advice");
             });
         });

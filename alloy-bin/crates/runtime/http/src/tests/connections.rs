@@ -24,6 +24,10 @@ async fn a_server_is_trusted_for_its_certificate_and_name() {
         "invalid peer certificate",
     );
     check(get(&tls(&ca), &by_address).await, "not valid for name");
+    check(
+        get(&tls(&ca), &by_address).await,
+        "only valid for \"localhost\"",
+    );
     assert_eq!(
         get(
             &tls(&format!("{ca}\nserver_name = \"localhost\"")),
