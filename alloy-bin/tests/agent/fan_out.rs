@@ -4,6 +4,7 @@
 #![cfg(all(feature = "otelcol", feature = "process", feature = "pyroscope"))]
 
 mod balance;
+mod batching;
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -365,7 +366,10 @@ impl World {
         );
         let all: Vec<_> = registrations()
             .into_iter()
-            .chain([Registration::of::<Source>()])
+            .chain([
+                Registration::of::<Source>(),
+                Registration::of::<batching::Recorder>(),
+            ])
             .collect();
         let checked = Checked::load(&path, &all, "host").unwrap_or_else(|error| panic!("{error}"));
         let built = checked

@@ -71,3 +71,17 @@ fn value(json: &Json, depth: usize) -> AnyValue<'static> {
         ),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use alloy_otlp_core::for_each_otlp_resource;
+
+    use super::*;
+
+    #[test]
+    fn equal_entries_share_no_resource() {
+        let (entries, mut resources) = ([Entry::default(), Entry::default()], 0);
+        for_each_otlp_resource(&message(&entries, 1), |_| resources += 1);
+        assert_eq!(resources, 2);
+    }
+}
