@@ -13,6 +13,7 @@
 //! | `costs.rs`, `clocks.rs`, `markers.rs`, `reports.rs`, `ending.rs` | the checks that the library's simulation lacks |
 //! | `ordinary_days.rs`, `ordinary_days.txt` | the runs that have no budget |
 //! | `partial_outages.rs`, `partial_outages.txt` | the runs that are compared with a total outage |
+//! | `healthy_days.rs`, `healthy_days.txt` | the runs in which `alloy doctor` may never fail |
 //! | `totals.txt` | the totals that the fixed sets may not exceed |
 //! | `rollouts.rs` | the runs that check staged rollouts |
 #![cfg(all(target_os = "linux", target_env = "gnu"))]
@@ -27,6 +28,7 @@ mod ending;
 mod evidence;
 mod faults;
 mod files;
+mod healthy_days;
 mod http;
 mod machine;
 mod markers;
@@ -148,6 +150,11 @@ fn data_that_always_fails_moves_no_work() {
 #[test]
 fn a_rollout_ends_with_one_version_and_doubles_nothing() {
     rollouts::Rollouts.check_seeds(1..4, rollouts::schedule);
+}
+
+#[test]
+fn the_doctor_finds_nothing_on_a_healthy_day() {
+    healthy_days::HealthyDays.check_list(include_str!("healthy_days.txt"));
 }
 
 #[test]

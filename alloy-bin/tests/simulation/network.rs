@@ -11,11 +11,12 @@ use crate::promise::schedule::Kind;
 use crate::wire::{Packet, PacketKind};
 use crate::world::{Event, Host, World};
 
-/// The addresses of discovery and targets, of the endpoints, of the clients that push, and of the observer.
+/// The addresses of discovery and targets, of the endpoints, of the clients that push, of the observer, and of `alloy doctor`.
 pub(crate) const SOURCES: Ipv4Addr = Ipv4Addr::new(10, 0, 1, 1);
 pub(crate) const ENDPOINTS: Ipv4Addr = Ipv4Addr::new(10, 0, 1, 2);
 pub(crate) const CLIENTS: Ipv4Addr = Ipv4Addr::new(10, 0, 1, 3);
 pub(crate) const OBSERVER: Ipv4Addr = Ipv4Addr::new(10, 0, 1, 4);
+pub(crate) const DOCTOR: Ipv4Addr = Ipv4Addr::new(10, 0, 1, 5);
 
 /// The first and the longest pause before Linux sends a segment again.
 const RETRY_MS_MIN: Ms = 200;
@@ -38,6 +39,9 @@ impl World {
         (self.now, packet.from, packet.to, packet.kind).hash(&mut self.digest);
         if *packet.to.ip() == OBSERVER {
             return self.observed.extend(packet.bytes);
+        }
+        if *packet.to.ip() == DOCTOR {
+            return self.diagnosis.extend(packet.bytes);
         }
         if packet.kind == PacketKind::Datagram {
             let is_lost = self.random.random_range(0..200) == 0;

@@ -69,6 +69,8 @@ pub(crate) struct World {
     pub(crate) last_port: u16,
     /// The bytes that agents have sent to the observer.
     pub(crate) observed: Vec<u8>,
+    /// The bytes that agents have sent to `alloy doctor`.
+    pub(crate) diagnosis: Vec<u8>,
     pub(crate) store: Store,
     pub(crate) mirror: Store,
     pub(crate) files: Files,
@@ -108,6 +110,7 @@ impl World {
             calls: BTreeMap::new(),
             last_port: 0,
             observed: Vec::new(),
+            diagnosis: Vec::new(),
             store: Store::default(),
             mirror: Store::default(),
             files: Files::new(folder.path()),
