@@ -140,7 +140,8 @@ const DIFFERENCES: &[(&str, When, &str)] = &[
         "otelcol.exporter.prometheus",
         When::Without("include_scope_labels"),
         "Every series gets `otel_scope_name` and `otel_scope_version`, which Alloy leaves out. Set \
-         `include_scope_labels = false` to keep your series",
+         `include_scope_labels = false` to keep your series, or drop `otel_scope_.*` with `labeldrop`, as in \
+         `metricProcessingRules` of k8s-monitoring",
     ),
     (
         "otelcol.exporter.loki",
