@@ -143,6 +143,21 @@ async fn rules_that_drop_everything_are_wrong_wherever_they_stand() {
 }
 
 #[test]
+fn a_label_that_only_vmagent_knows_is_named() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let nobody = free_addresses(1).expect("a port")[0];
+    let text = format!(
+        "prometheus.scrape \"a\" {{; targets = [{{__address__ = \"{nobody}\", __tenant_id__ = \"7\"}}]; forward_to = []; }}"
+    );
+    let (agent, address) = alone(folder.path(), &text);
+    until(
+        &agent,
+        address,
+        &["notice: Label without effect (", "__tenant_id__"],
+    );
+}
+
+#[test]
 fn an_excluded_label_that_merges_targets_is_named() {
     let scrapers = [
         "prometheus.scrape",

@@ -8,14 +8,21 @@ use std::time::Duration;
 use super::Options;
 use super::job::{Job, JobSettings};
 use super::listed::Listed;
-use super::preparation::Preparation;
+use super::preparation::{Preparation, SETTINGS_OF_VMAGENT};
 use super::table::TargetChanges;
 use crate::merged_targets::MergedTargets;
 use crate::{Spec, SpecError};
 use alloy_component::internal::Derived;
-use alloy_component::{Fanout, SharedTarget};
+use alloy_component::{Condition, Fanout, Fault, SharedTarget};
 use alloy_config::Object;
 use alloy_formats::telemetry::SampleBatch;
+
+/// Prometheus ignores these labels, too, so they may be meant for another reader of the same list.
+const IGNORED_SETTING: Fault = Fault::notice(
+    "Label without effect",
+    "targets have a label that is a setting only in vmagent",
+    "Give these targets a component with `sample_limit`, `label_limit` or `body_size_limit`, or the label `vm_account_id` for a tenant.",
+);
 
 /// The discovered targets of one job.
 #[derive(Default)]
@@ -26,6 +33,7 @@ pub struct JobTargets {
     interval_max: Duration,
     problem: Option<(usize, Box<SpecError>)>,
     merged: MergedTargets,
+    ignored_settings: Condition,
 }
 
 /// The result of preparing a target.
@@ -37,6 +45,7 @@ enum Outcome {
         interval_ms: u32,
         /// A hash of the URL and the labels. Two bytes take no further memory.
         variant: u16,
+        has_ignored_setting: bool,
     },
 }
 
@@ -77,6 +86,7 @@ impl JobTargets {
         self.summarize();
         let (name, excluded) = (&job.preparation.name, job.preparation.excluded_labels());
         self.merged.check(name, excluded, self.variants());
+        self.report_ignored_settings(name);
         if options.target_limit > 0 {
             let count = self.keys().collect::<HashSet<u64>>().len();
             settings.excess = (count > options.target_limit).then_some(count);
@@ -121,6 +131,27 @@ impl JobTargets {
         entries.filter_map(|(_, outcome)| outcome.key())
     }
 
+    fn report_ignored_settings(&self, job: &str) {
+        let has_one = |(_, outcome): &&(_, Outcome)| {
+            matches!(
+                outcome,
+                Outcome::Accepted {
+                    has_ignored_setting: true,
+                    ..
+                }
+            )
+        };
+        let count = self.outcomes.entries().iter().filter(has_one).count();
+        let detail = || {
+            format!(
+                "{count} targets of {job} have one of {}",
+                SETTINGS_OF_VMAGENT.join(", ")
+            )
+        };
+        self.ignored_settings
+            .set(&IGNORED_SETTING, (count > 0).then(detail));
+    }
+
     fn variants(&self) -> impl Iterator<Item = (u64, u64)> {
         let entries = self.outcomes.entries().iter();
         entries.filter_map(|(_, outcome)| match *outcome {
@@ -144,6 +175,7 @@ impl JobTargets {
                 Err(error) => Outcome::Invalid(Box::new(error)),
                 Ok(Some(prepared)) => {
                     let (key, variant) = (prepared.spec.key, variant(&prepared.spec));
+                    let has_ignored_setting = prepared.has_ignored_setting;
                     let interval_ms = prepared
                         .pace
                         .interval
@@ -155,6 +187,7 @@ impl JobTargets {
                         key,
                         interval_ms,
                         variant,
+                        has_ignored_setting,
                     }
                 }
             });

@@ -9,6 +9,15 @@ use alloy_component::{SharedTarget, Target};
 use alloy_ownership::ZoneLabels;
 use alloy_relabel::{LabelSet, Rules};
 
+/// The labels with which vmagent gives a target a setting. They come from files and URLs that the converter does not read.
+pub(super) const SETTINGS_OF_VMAGENT: [&str; 5] = [
+    "__tenant_id__",
+    "__series_limit__",
+    "__sample_limit__",
+    "__label_limit__",
+    "__max_scrape_size__",
+];
+
 /// The arguments of a job that determine its targets. The result for a target depends on nothing else, so it can be
 /// computed again instead of being kept.
 #[derive(PartialEq)]
@@ -31,6 +40,8 @@ pub struct Prepared {
     pub pace: Pace,
     /// The zone whose members are preferred.
     pub zone: Option<Arc<str>>,
+    /// True if the target has one of [`SETTINGS_OF_VMAGENT`].
+    pub(super) has_ignored_setting: bool,
 }
 
 impl Preparation {
@@ -112,6 +123,9 @@ impl Preparation {
             .filter(|(name, _)| !name.starts_with("__meta_"));
         let target = Target::from_pairs(lasting.copied());
         Ok(Prepared {
+            has_ignored_setting: SETTINGS_OF_VMAGENT
+                .iter()
+                .any(|name| target.get(name).is_some()),
             pace: Pace::of(&target, self.pace).map_err(|reason| SpecError::new(&target, reason))?,
             spec: Spec::new(&target, common)?,
             zone: self.zone_labels.zone(|name| label(pairs, name)),
