@@ -53,6 +53,12 @@ const MISSED: Fault = Fault::warning(
     "scrapes were missed",
     "Check whether an agent was down, scrapes take too long, or the machine is overloaded.",
 );
+/// This member scrapes the target now, so the cause is over. One that lasts has its own entry.
+const MISSED_BEFORE: Fault = Fault::notice(
+    "Scrapes missed",
+    "scrapes were missed before this member began to scrape the target",
+    "An agent was down, or the target has changed its owner or its labels.",
+);
 
 /// The time after which a member that may have lost the target looks again.
 const DOUBT_PAUSE_MS: i64 = 50;
@@ -218,7 +224,9 @@ impl Target {
             let missed = due.missed as u64;
             metrics.missed.fetch_add(missed, Ordering::Relaxed);
             let name = &self.scraper.spec.name;
-            report(&MISSED, format_args!("{missed} of {name}"));
+            let has_scraped = self.last_slot_ms > Some(self.slot_before_ms);
+            let fault = if has_scraped { &MISSED } else { &MISSED_BEFORE };
+            report(fault, format_args!("{missed} of {name}"));
         }
         Some(due)
     }

@@ -46,11 +46,19 @@ pub(super) fn list(ownership: &Ownership, components: &dyn Components) -> Vec<Pr
         let advice = "The entry disappears within a minute after it is corrected.";
         problems.push(Problem::new(Error, title(fault.kind), fault.detail, advice));
     }
+    let drift: Vec<&str> = peers
+        .iter()
+        .filter(|peer| peer.configuration_differs)
+        .map(|peer| peer.name.as_str())
+        .collect();
+    let is_spreading = !drift.is_empty() && !components.progress().has_lasting_difference;
+    // Members have different targets until a change of labels has reached all.
+    let of_other_targets = if is_spreading { Notice } else { Warning };
     if !ownership.is_starting() {
-        problems.extend(of_waiting(ownership));
+        problems.extend(of_waiting(ownership, of_other_targets));
     }
     for fault in ownership.key_faults() {
-        let (severity, title, advice) = describe(fault.kind);
+        let (severity, title, advice) = describe(fault.kind, of_other_targets);
         let KeyFault {
             component,
             owner,
@@ -65,20 +73,15 @@ pub(super) fn list(ownership: &Ownership, components: &dyn Components) -> Vec<Pr
         );
         problems.push(Problem::new(severity, title, detail, advice).on(page_of(&component)));
     }
-    let drift: Vec<&str> = peers
-        .iter()
-        .filter(|peer| peer.configuration_differs)
-        .map(|peer| peer.name.as_str())
-        .collect();
     let statuses = ownership.rollout_statuses();
     let is_rolling_out = statuses.iter().any(|(_, status)| status.is_pending());
     if !drift.is_empty() && !is_rolling_out {
-        let (severity, advice) = match components.progress().has_lasting_difference {
-            true => (
+        let (severity, advice) = match is_spreading {
+            false => (
                 Warning,
                 "Give all members the same configuration and reload them.",
             ),
-            false => (
+            true => (
                 Notice,
                 "A change may be on its way. This becomes a warning if no member follows for three minutes.",
             ),
@@ -136,7 +139,7 @@ fn of_standing(standing: Standing) -> Option<Problem> {
     })
 }
 
-fn of_waiting(ownership: &Ownership) -> Vec<Problem> {
+fn of_waiting(ownership: &Ownership, of_other_targets: Severity) -> Vec<Problem> {
     let (mut problems, undiscovered) = (Vec::new(), ownership.awaited_discovery());
     if !undiscovered.is_empty() {
         let advice =
@@ -159,7 +162,7 @@ fn of_waiting(ownership: &Ownership) -> Vec<Problem> {
     for (component, count) in ownership.unclaimed() {
         let advice = "This member collects them meanwhile. Compare the discovery and the configuration of the members.";
         let problem = Problem::new(
-            Warning,
+            of_other_targets,
             "Targets not taken over",
             format!("{component}: {count}"),
             advice,
@@ -175,10 +178,13 @@ fn of_waiting(ownership: &Ownership) -> Vec<Problem> {
 }
 
 /// Returns the severity, the title and the advice for keys on which their owner does not work.
-fn describe(kind: KeyFaultKind) -> (Severity, &'static str, &'static str) {
+fn describe(
+    kind: KeyFaultKind,
+    of_other_targets: Severity,
+) -> (Severity, &'static str, &'static str) {
     match kind {
         KeyFaultKind::UnknownToOwner => (
-            Warning,
+            of_other_targets,
             "Targets unknown to their owner",
             "This member collects them instead. Compare the discovery, mounts and configuration of the two. If a label \
              differs between members, each collects its own copy: list the label in `excluded_labels`.",
