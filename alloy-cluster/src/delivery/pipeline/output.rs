@@ -36,11 +36,12 @@ pub(super) struct Job {
     pub(super) undelivered: watch::Sender<Range<u64>>,
 }
 
-/// The reason why records were not appended. The progress has not changed either.
+/// The reason why records were not appended. The progress has not changed either. [`Output::append_at`] may have appended its
+/// first records.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AppendError {
-    /// Another member may have the key, because this one was stalled or cut off. The job is told to stop.
+    /// Another member may have the key, because this one was stalled or cut off, or gives it up. The job is told to stop.
     #[error("another member may own the key now")]
     NotOwner,
     /// The progress is longer than [`STATE_BYTES_MAX`], with the 33 bytes in which a pipeline numbers its records.
@@ -53,6 +54,9 @@ pub enum AppendError {
     /// The call needs [`with_positions`](super::PipelineBuilder::with_positions).
     #[error("the pipeline has no positions: build it with with_positions")]
     NoPositions,
+    /// The pipeline has positions, so its sink needs one for each record. Call [`Output::append_at`].
+    #[error("the pipeline has positions: append its records with append_at")]
+    PositionsNeeded,
     /// The records are [too large](AppendError::is_too_large). Or the log is full or cannot be written: then try again later,
     /// and if this lasts, the key moves to another member.
     #[error(transparent)]
@@ -130,7 +134,7 @@ impl Output {
     }
 
     /// Waits until the sink has stored or [refused](crate::delivery::KeyResult::Refused) all records that this job has appended
-    /// so far. Then the source may delete them.
+    /// so far. Then the source may delete them. A record that the sink has refused is then gone for good.
     ///
     /// # Errors
     /// [`AppendError::NotOwner`] if they are undelivered 2 s after the job was told to stop, and [`AppendError::NoPositions`].
@@ -152,7 +156,7 @@ impl Output {
 
     /// Appends records, all or none, together with the progress that follows them.
     ///
-    /// With [replay](super::PipelineBuilder::with_replay) or positions, the call waits while the key has undelivered records for two
+    /// With [replay](super::PipelineBuilder::with_replay), the call waits while the key has undelivered records for two
     /// requests, unless the job has to stop.
     ///
     /// # Errors
@@ -162,6 +166,9 @@ impl Output {
         records: Vec<Bytes>,
         progress: impl Into<Bytes>,
     ) -> Result<(), AppendError> {
+        if self.job.has_positions {
+            return Err(AppendError::PositionsNeeded);
+        }
         self.append_part(records, Vec::new(), progress.into()).await
     }
 

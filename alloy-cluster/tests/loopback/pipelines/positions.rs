@@ -281,6 +281,24 @@ async fn a_pipeline_without_positions_refuses_their_calls() {
 }
 
 #[tokio::test]
+async fn a_pipeline_with_positions_refuses_records_without_one() {
+    let folder = tempfile::tempdir().unwrap();
+    let builder = Pipeline::builder("tables", folder.path()).with_positions();
+    let pipeline = builder.build([(TABLE, ())]).await.unwrap();
+    let (started, mut outputs) = tokio::sync::mpsc::unbounded_channel();
+    let job = move |(), output, _| {
+        started.send(output).unwrap();
+        async {}
+    };
+    let test = async {
+        let output: Output = outputs.recv().await.unwrap();
+        let result = output.append(vec!["row".into()], "").await;
+        assert!(matches!(result, Err(AppendError::PositionsNeeded)));
+    };
+    pipeline.run(job, async |_| true, test).await.unwrap();
+}
+
+#[tokio::test]
 async fn a_job_that_returns_an_error_is_reported_and_starts_again() {
     let folder = tempfile::tempdir().unwrap();
     let builder = Pipeline::builder("tables", folder.path()).with_positions();
