@@ -45,14 +45,16 @@ impl Watcher {
         let inability = status
             .inability
             .filter(|_| has_others && !logs.own.endpoint_log.is_optional());
-        destination.set_unable(inability.is_some());
-        if inability == Some(Inability::SlowDisk) {
-            note_failure(WAL, &std::io::Error::other("a sync takes seconds"));
+        let cannot_deliver = inability == Some(Inability::CannotDeliver);
+        destination.set_unable(cannot_deliver);
+        self.cannot_deliver
+            .set(&CANNOT_DELIVER, cannot_deliver.then_some(endpoint));
+        // A late sync alone is no fault, because it may wait behind other calls that are only slow.
+        if inability == Some(Inability::SlowDisk)
+            && let Some(trouble) = logs.own.endpoint_log.disk_trouble().borrow().clone()
+        {
+            note_failure(WAL, &std::io::Error::other(trouble));
         }
-        self.cannot_deliver.set(
-            &CANNOT_DELIVER,
-            (inability == Some(Inability::CannotDeliver)).then_some(endpoint),
-        );
         let lack = status.lack_of_copy.as_ref().filter(|_| has_others);
         self.without_copy_since = lack.map(|_| self.without_copy_since.unwrap_or(now));
         let lasts = self
