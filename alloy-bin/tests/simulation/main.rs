@@ -153,6 +153,7 @@ fn a_rollout_ends_with_one_version_and_doubles_nothing() {
 }
 
 #[test]
+#[ignore = "seven simulated minutes; .ci/run has it"]
 fn the_doctor_finds_nothing_on_a_healthy_day() {
     healthy_days::HealthyDays.check_list(include_str!("healthy_days.txt"));
 }
