@@ -12,7 +12,7 @@ use crate::disk;
 use crate::follower::{Follower, Growth};
 use crate::ledger::Claim;
 use crate::locate::{FINGERPRINT_ALONE_BYTES, Located, Search};
-use crate::{Fingerprint, Position, rotated};
+use crate::{Fingerprint, Position, not_text, rotated};
 use alloy_component::files::text_to_path;
 
 impl Tail {
@@ -328,7 +328,12 @@ impl Tail {
                 && other.fingerprint.matches(head)
                 && known_birth.is_none_or(|known| Some(known) == birth)
         };
-        let mut position = match self.claim(seen.identity.inode) {
+        // IMPORTANT: a compressed file is left out here, and the tail of its log has to be able to read it.
+        let claim = match not_text::is_compressed(head) {
+            true => Claim::Granted,
+            false => self.claim(seen.identity.inode),
+        };
+        let mut position = match claim {
             Claim::Held => return Ok(None),
             Claim::ReadTo(other) if is_further(&other) => Position {
                 identity: seen.identity,

@@ -28,7 +28,9 @@ impl Tail {
             return Ok(None);
         };
         self.report_not_text();
-        if self.state.open().is_some_and(Open::is_compressed) {
+        if let Some(open) = self.state.open().filter(|open| open.is_compressed()) {
+            // The file was claimed if it was empty at first.
+            self.claims.leave(open.follower.position());
             return Ok(None);
         }
         self.look_for_original(seen)?;

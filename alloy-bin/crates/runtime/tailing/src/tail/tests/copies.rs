@@ -346,6 +346,25 @@ fn compressed_bytes_are_never_lines() {
 }
 
 #[test]
+fn a_compressed_copy_is_read_although_it_is_a_target_that_is_left_out() {
+    for is_seen_empty in [false, true] {
+        let mut world = World::with("1\n2\n");
+        assert_eq!(world.lines(), ["1", "2"]);
+        world.append("app.log", "3\n");
+        let mut of_copy = world.another("app.log.1.gz", Begin::Beginning);
+        if is_seen_empty {
+            world.append("app.log.1.gz", "");
+            assert!(matches!(of_copy.step(world.now, 1, None), Ok(Step::Idle)));
+        }
+        pack(&world.path("app.log.1.gz"), b"1\n2\n3\n");
+        fs::write(world.path("app.log"), "4\n").unwrap();
+        assert!(matches!(of_copy.step(world.now, 1, None), Ok(Step::Idle)));
+        assert_eq!(world.lines(), ["3", "4"], "{is_seen_empty}");
+        assert!(matches!(of_copy.step(world.now, 1, None), Ok(Step::Idle)));
+    }
+}
+
+#[test]
 fn lines_that_end_with_a_carriage_return_are_a_problem_until_a_line_feed_comes() {
     let mut world = World::with("one\rtwo\r");
     assert_eq!(world.lines(), [""; 0]);
