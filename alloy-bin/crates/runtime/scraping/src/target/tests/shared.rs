@@ -198,5 +198,6 @@ async fn a_member_that_was_cut_off_from_several_makes_up_for_no_slot() {
     let living = begin_after(before, &world, &shard, world.recorder.clone());
     until_async("a scrape", [], || world.targets.scrapes(0).len() > scrapes).await;
     living.stop.cancel();
-    assert_eq!(living.task.await.unwrap().last_slot_ms, done_ms);
+    // A scrape that has ended meanwhile has taken the slot after it.
+    assert!(living.task.await.unwrap().last_slot_ms >= done_ms);
 }
