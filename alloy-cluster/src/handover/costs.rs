@@ -20,7 +20,7 @@ impl Costs {
         self.by_key.iter().map(|(key, cost)| (*key, *cost))
     }
 
-    /// Returns the pin that counts for a key in a view.
+    /// Returns the cost of a key, which is zero at first.
     pub(super) fn of_key(&mut self, key: Key) -> &mut Cost {
         self.by_key.entry(key).or_default()
     }

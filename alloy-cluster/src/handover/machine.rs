@@ -63,6 +63,9 @@ pub struct Handover {
     /// The keys that other members have offered, until the caller polls them.
     asked: BTreeSet<Key>,
     messages_refused: u64,
+    /// True if the balancer never splits the keys of an affinity. Otherwise it does so as a last resort.
+    #[doc(hidden)]
+    pub keeps_affinities: bool,
 }
 
 impl std::fmt::Debug for Handover {
@@ -91,6 +94,7 @@ impl Handover {
             costs: Costs::default(),
             asked: BTreeSet::new(),
             messages_refused: 0,
+            keeps_affinities: false,
         }
     }
 
@@ -137,6 +141,16 @@ impl Handover {
         let moved = self.change_set(now, added, removed.iter().copied());
         self.apply(now, moved);
         self.apply(now, rezoned);
+    }
+
+    /// Makes keys with the same affinity stay on one member. Set the affinity of a key before it joins the set, and remove
+    /// it afterwards.
+    #[doc(hidden)]
+    pub fn set_affinities(&mut self, now: Instant, affinities: &[(Key, Option<Key>)]) {
+        let moved = self
+            .placer
+            .set_affinities(affinities, &self.table, &mut self.queue);
+        self.apply(now, moved);
     }
 
     /// Changes the set of keys. Returns the keys that have left it, and then those that have joined it.
@@ -892,6 +906,7 @@ impl Workload for Handover {
         } else {
             Vec::new()
         };
+        let mut together = BTreeMap::<Key, Vec<KeyCost>>::new();
         for (key, cost) in self.costs.iter() {
             let is_settled =
                 self.table.is_running(key) && !self.table.misplaced().contains_key(&key);
@@ -899,12 +914,24 @@ impl Workload for Handover {
             {
                 let mut excluded = doubtful.clone();
                 excluded.retain(|name| !self.placer.is_eligible(name, key));
-                keys.push(KeyCost {
+                let one = KeyCost {
                     stays_in_zone: self.placer.is_in_zone(self.members.me(), key),
                     excluded,
                     ..KeyCost::new(key, cost)
-                });
+                };
+                let is_pinned = !self.placer.overrides().pins(key).is_empty();
+                match self.placer.affinity_of(key).filter(|_| !is_pinned) {
+                    Some(affinity) => together.entry(affinity).or_default().push(one),
+                    None => keys.push(one),
+                }
             }
+        }
+        for (affinity, parts) in together {
+            let mut whole = KeyCost::joined(affinity, &parts);
+            whole
+                .parts
+                .extend(parts.into_iter().filter(|_| !self.keeps_affinities));
+            keys.push(whole);
         }
         keys
     }
@@ -917,15 +944,23 @@ impl Workload for Handover {
         let mut taken = Vec::new();
         let mut sum = 0.0;
         for offer in keys {
-            let key = offer.key;
-            let leaves_zone = self.placer.is_in_zone(from, key)
-                && !self.placer.is_in_zone(self.members.me(), key);
-            let is_free =
-                self.table.is_idle_for(from, key) && self.placer.overrides().loan(key).is_none();
-            if taken.len() < room && is_free && !leaves_zone {
-                *self.costs.of_key(key) = offer.cost;
+            let overrides = self.placer.overrides();
+            let is_free = |&key: &Key| {
+                let leaves_zone = self.placer.is_in_zone(from, key)
+                    && !self.placer.is_in_zone(self.members.me(), key);
+                // A pin would keep the key apart from the others once its affinity counts.
+                let is_agreed = overrides.affinity(key) == self.placer.affinity_of(key);
+                let is_idle = self.table.is_idle_for(from, key) && overrides.loan(key).is_none();
+                is_idle && is_agreed && !leaves_zone
+            };
+            let offered = overrides.keys_of(offer.key).chain([offer.key]);
+            let free: Vec<Key> = offered.filter(is_free).collect();
+            if taken.len() < room && !free.is_empty() {
+                for key in &free {
+                    *self.costs.of_key(*key) = offer.cost.scaled(1.0 / free.len() as f32);
+                }
                 sum += offer.per_second();
-                taken.push(key);
+                taken.push(offer.key);
             }
         }
         let moved = self.placer.pin(taken, &mut self.queue);

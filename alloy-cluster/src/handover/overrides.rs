@@ -6,9 +6,10 @@
 //! | [`Obstacle`] | a member that is retired, does not know the key or cannot work ranks last |
 //! | zone | the members in the key's zone rank before the others |
 //! | pin | the member that has taken the key to balance the load ranks first |
+//! | affinity | the key has the pin and the order of another number, which it shares with keys that should stay together |
 //!
-//! Members that disagree on the zone of a key would leave it to each other, or both work on it. So zones count only while
-//! all members have the same ones. Obstacles concern members, and come from their summaries (`key_sets.rs`).
+//! Members that disagree on the zone of a key would leave it to each other, or both work on it. So zones and affinities count
+//! only while all members have the same ones. Obstacles concern members, and come from their summaries (`key_sets.rs`).
 //!
 //! Each member decides on its own pins only, and sends all of them whenever they change. They end with its active life.
 //! The pin with the higher term counts if a key has two, and the other member removes its own. A lost message is repeated
@@ -51,9 +52,16 @@ impl Obstacle {
 #[derive(Default, PartialEq)]
 pub(super) struct Row {
     pub(super) zone: Option<Arc<str>>,
+    affinity: Option<Key>,
     /// The terms of the pins, with their members.
     pub(super) pins: Vec<(u32, NodeName)>,
     pub(super) loan: Option<Box<Loan>>,
+}
+
+impl Row {
+    pub(super) fn needs_agreement(&self) -> bool {
+        self.zone.is_some() || self.affinity.is_some()
+    }
 }
 
 #[derive(Default)]
@@ -62,6 +70,8 @@ pub(super) struct Overrides {
     rows: BTreeMap<Key, Row>,
     /// The pins in the rows, by member.
     terms: BTreeMap<NodeName, Terms>,
+    /// The affinities in the rows, each with its key.
+    affinities: BTreeSet<(Key, Key)>,
 }
 
 impl Overrides {
@@ -78,6 +88,16 @@ impl Overrides {
 
     pub(super) fn zone(&self, key: Key) -> Option<&Arc<str>> {
         self.rows.get(&key)?.zone.as_ref()
+    }
+
+    pub(super) fn affinity(&self, key: Key) -> Option<Key> {
+        self.rows.get(&key)?.affinity
+    }
+
+    /// Returns the keys that have this affinity.
+    pub(super) fn keys_of(&self, affinity: Key) -> impl Iterator<Item = Key> {
+        let range = self.affinities.range((affinity, 0)..=(affinity, Key::MAX));
+        range.map(|(_, key)| *key)
     }
 
     pub(super) fn loan(&self, key: Key) -> Option<&Loan> {
@@ -120,6 +140,14 @@ impl Overrides {
         self.edit(key, |row| row.zone = zone);
     }
 
+    pub(super) fn set_affinity(&mut self, key: Key, affinity: Option<Key>) {
+        if let Some(before) = self.affinity(key) {
+            self.affinities.remove(&(before, key));
+        }
+        self.affinities.extend(affinity.zip(Some(key)));
+        self.edit(key, |row| row.affinity = affinity);
+    }
+
     /// Replaces the pins of a member. Returns the keys whose pins have changed.
     pub(super) fn set_pins(&mut self, name: &NodeName, terms: Terms) -> Vec<Key> {
         let before = self.terms.remove(name).unwrap_or_default();
@@ -135,7 +163,8 @@ impl Overrides {
         if !terms.is_empty() {
             self.terms.insert(name.clone(), terms);
         }
-        changed.into_iter().collect()
+        let followers = changed.iter().flat_map(|key| self.keys_of(*key));
+        followers.chain(changed.iter().copied()).collect()
     }
 
     fn edit(&mut self, key: Key, change: impl FnOnce(&mut Row)) {

@@ -9,7 +9,7 @@ use super::ability::{Ability, Failures};
 use super::key_sets::{KeySets, SINCE_VERSION, hash};
 use super::loans::Loan;
 use super::members::{Members, ViewChange};
-use super::overrides::{Obstacle, Overrides, Terms};
+use super::overrides::{Obstacle, Overrides, Row, Terms};
 use super::send_queue::SendQueue;
 use super::table::Table;
 use super::types::{KeyProblem, KeyProblemKind};
@@ -173,7 +173,9 @@ impl Placer {
     /// the first, if possible.
     fn rank(&self, key: Key, view: &View, count: usize) -> Rank {
         let zone = self.zone_of(key);
-        let pin = self.overrides.pin(key, view);
+        let own_pin = self.overrides.pin(key, view);
+        let key = self.affinity_of(key).unwrap_or(key);
+        let pin = own_pin.or_else(|| self.overrides.pin(key, view));
         let mut rank = Rank::new();
         if zone.is_none() && pin.is_none() {
             self.sharder.rank(key, view, count, &mut rank);
@@ -208,6 +210,7 @@ impl Placer {
         let zone = self.zone_of(key);
         let count = if zone.is_some() { members.len() } else { 1 };
         let mut rank = Rank::new();
+        let key = self.affinity_of(key).unwrap_or(key);
         self.sharder.rank(key, &self.view, count, &mut rank);
         let in_zone = rank
             .iter()
@@ -219,6 +222,10 @@ impl Placer {
     fn zone_of(&self, key: Key) -> Option<&str> {
         let zone = self.overrides.zone(key)?;
         self.uses_zones.then_some(&**zone)
+    }
+
+    pub(super) fn affinity_of(&self, key: Key) -> Option<Key> {
+        self.overrides.affinity(key).filter(|_| self.uses_zones)
     }
 
     pub(super) fn is_in_zone(&self, name: &NodeName, key: Key) -> bool {
@@ -288,7 +295,7 @@ impl Placer {
         self.sharder
             .assign(keys, view, &mut owners, &mut vec![0; keys.len()]);
         for (key, owner) in keys.iter().zip(&mut owners) {
-            if self.zone_of(*key).is_some() || self.overrides.pin(*key, view).is_some() {
+            if self.zone_hash(*key) != 0 || self.overrides.pin(*key, view).is_some() {
                 *owner = self
                     .rank(*key, view, 1)
                     .first()
@@ -340,7 +347,7 @@ impl Placer {
             self.ask_for_summary(&name, queue);
         }
         self.review_zones();
-        if had_obstacles || self.overrides.rows().any(|(_, row)| row.zone.is_some()) {
+        if had_obstacles || self.overrides.rows().any(|(_, row)| row.needs_agreement()) {
             return Moved::all_if(true);
         }
         Moved::keys(pinned)
@@ -372,22 +379,47 @@ impl Placer {
             }
             let before = self.zone_hash(key);
             self.overrides.set_zone(key, zone);
-            let Some(entry) = table.get(key) else {
-                continue;
-            };
-            if entry.wanted {
-                let difference = self.zone_hash(key).wrapping_sub(before);
-                self.zones_digest = self.zones_digest.wrapping_add(difference);
-            }
-            moved.keys.push(key);
+            moved.keys.extend(self.update_digest(key, before, table));
         }
         moved
     }
 
-    /// Returns the key's part of the digest of the zones.
+    /// Replaces the affinities of these keys. A key with a new one loses this node's pin, so that it joins the others.
+    pub(super) fn set_affinities(
+        &mut self,
+        affinities: &[(Key, Option<Key>)],
+        table: &Table,
+        queue: &mut SendQueue,
+    ) -> Moved {
+        let (mut keys, mut terms) = (Vec::new(), self.own_pins().clone());
+        for &(key, affinity) in affinities {
+            let before = self.zone_hash(key);
+            if self.overrides.affinity(key) != affinity {
+                self.overrides.set_affinity(key, affinity);
+                keys.extend(self.update_digest(key, before, table));
+                if affinity.is_some() {
+                    terms.remove(&key);
+                }
+            }
+        }
+        keys.extend(self.set_own_pins(terms, queue).keys);
+        Moved::keys(keys)
+    }
+
+    /// Replaces the key's part of the digest. Returns the key if it is in the table.
+    fn update_digest(&mut self, key: Key, before: u64, table: &Table) -> Option<Key> {
+        if table.get(key)?.wanted {
+            let difference = self.zone_hash(key).wrapping_sub(before);
+            self.zones_digest = self.zones_digest.wrapping_add(difference);
+        }
+        Some(key)
+    }
+
+    /// Returns the key's part of the digest of the zones. An affinity is compared like a zone, also by earlier versions.
     fn zone_hash(&self, key: Key) -> u64 {
-        let zone = self.overrides.zone(key);
-        zone.map_or(0, |zone| hash(key ^ Key::of(&**zone)))
+        let zone = self.overrides.zone(key).map(|zone| Key::of(&**zone));
+        let numbers = zone.into_iter().chain(self.overrides.affinity(key));
+        numbers.fold(0, |sum, number| hash(sum ^ key ^ number))
     }
 
     /// Tells all members if the set has got its first key with a zone, or has lost its last one.
@@ -483,7 +515,7 @@ impl Placer {
         if !self.review_zones() {
             return Moved::default();
         }
-        Moved::keys(self.overrides.keys_with(|row| row.zone.is_some()))
+        Moved::keys(self.overrides.keys_with(Row::needs_agreement))
     }
 
     pub(super) fn compare(
@@ -548,15 +580,18 @@ impl Placer {
                 .pin(*key, &self.view)
                 .is_some_and(|(_, name)| *name == self.me);
             let is_needed = self.overrides.pins(*key).len() > 1
+                || self.affinity_of(*key).is_some()
                 || self.owner_without_pin(*key) != Some(&self.me);
-            counts && is_needed && table.get(*key).is_some()
+            let is_affinity = self.overrides.keys_of(*key).next().is_some();
+            counts && (is_affinity || is_needed && table.get(*key).is_some())
         });
         self.set_own_pins(terms, queue)
     }
 
     /// Sends this node's pins to a member if they include the key, because the member may not know that.
     pub(super) fn tell_pin(&self, to: &NodeName, key: Key, queue: &mut SendQueue) {
-        if self.own_pins().contains_key(&key) {
+        let mut keys = self.affinity_of(key).into_iter().chain([key]);
+        if keys.any(|key| self.own_pins().contains_key(&key)) {
             self.tell_pins(to, queue);
         }
     }

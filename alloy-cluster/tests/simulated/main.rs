@@ -1,5 +1,6 @@
 //! Clusters on a simulated network in virtual time: no sockets, no sleeps, every run the same for its seed.
 
+mod affinities;
 mod attachments;
 mod backlogs;
 mod balance;

@@ -33,6 +33,10 @@ const LOWER_LIMIT: f64 = 1.04;
 const OVERLOAD_INTERVALS: u32 = 2;
 const STANDARD_ERRORS: f64 = 4.0;
 
+/// A member splits its heaviest affinity if it is above this multiple of the mean after so many rounds without an offer.
+const SPLIT_LIMIT: f64 = 1.12;
+const SPLIT_ROUNDS: usize = 4;
+
 /// Keeps the load of a member near its share. There is one instance per member, for all its groups of keys; the
 /// `HandoverDriver` has one.
 ///
@@ -286,7 +290,17 @@ impl Balancer {
         let keys = heaviest_first(workload);
         let name = |index: usize| situation.others[index].member.node.name.clone();
         let mut messages = Vec::new();
-        for (index, offer) in situation.offers(&keys, self.chance()) {
+        let mut offers = situation.offers(&keys, self.chance());
+        let is_stuck = offers.is_empty() && self.exchanges >= SPLIT_ROUNDS;
+        if is_stuck
+            && situation.me.level() > SPLIT_LIMIT * situation.mean
+            && let Some(whole) = keys.iter().find(|key| key.parts.len() > 1)
+        {
+            let mut parts = whole.parts.clone();
+            parts.iter_mut().for_each(|part| part.group = whole.group);
+            offers = situation.offers(&parts, self.chance());
+        }
+        for (index, offer) in offers {
             messages.push((
                 name(index),
                 Message::Offer {

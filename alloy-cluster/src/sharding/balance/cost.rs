@@ -35,6 +35,12 @@ impl Cost {
         f64::from(self.mean)
     }
 
+    pub(crate) fn scaled(mut self, factor: f32) -> Self {
+        self.mean *= factor;
+        self.last *= factor;
+        self
+    }
+
     /// Returns the variance of the mean.
     pub(super) fn uncertainty(&self) -> f64 {
         f64::from(self.variance) / f64::from(self.samples.max(1))

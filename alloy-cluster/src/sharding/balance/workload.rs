@@ -71,6 +71,8 @@ pub struct KeyCost {
     pub(crate) stays_in_zone: bool,
     /// The members that do not know the key or cannot work.
     pub(crate) excluded: Vec<NodeName>,
+    /// The keys for which an affinity stands, if they may be split.
+    pub(crate) parts: Vec<KeyCost>,
 }
 
 impl KeyCost {
@@ -95,7 +97,18 @@ impl KeyCost {
             cost,
             stays_in_zone: false,
             excluded: Vec::new(),
+            parts: Vec::new(),
         }
+    }
+
+    /// Returns one entry for all keys of an affinity. There is at least one, and each has a cost.
+    pub(crate) fn joined(affinity: Key, parts: &[KeyCost]) -> Self {
+        let sum: f32 = parts.iter().map(|part| part.cost.mean).sum();
+        let mut whole = parts[0].clone();
+        whole.key = affinity;
+        whole.cost = whole.cost.scaled(sum / whole.cost.mean);
+        whole.excluded = Vec::from_iter(parts.iter().flat_map(|part| part.excluded.clone()));
+        whole
     }
 
     /// Returns the key.

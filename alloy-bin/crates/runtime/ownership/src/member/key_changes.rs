@@ -28,6 +28,19 @@ impl KeyChanges {
 }
 
 impl Shard {
+    /// Sets whether the balancer has to leave the keys of each affinity together.
+    #[doc(hidden)]
+    pub fn keep_affinities(&self, keeps: bool) {
+        self.core.lock().handover.keeps_affinities = keeps;
+    }
+
+    /// See [`Handover::set_affinities`](alloy_cluster::Handover::set_affinities).
+    #[doc(hidden)]
+    pub fn set_affinities(&self, affinities: &[(u64, Option<u64>)]) {
+        self.core
+            .change(|handover, now| handover.set_affinities(now, affinities));
+    }
+
     /// Changes the keys of the component in the whole cluster, whoever owns them.
     #[doc(hidden)]
     pub fn update_keys(&self, changes: KeyChanges) {
