@@ -11,7 +11,7 @@
 //! | `cluster.rs` | `alloy cluster`: asks a running agent for members, owners and the reasons |
 //! | `doctor.rs` | `alloy doctor`: asks all members of the cluster what is wrong |
 //! | `reload.rs` | `alloy reload`: asks a running agent to read its configuration, or forces a version |
-//! | `series.rs`, `selector.rs` | `alloy tools prometheus.remote_write`: the series in a log; PromQL's selectors |
+//! | `series.rs` | `alloy tools prometheus.remote_write`: the series in a log |
 //! | `set_aside.rs` | `alloy tools set-aside`: the data that waits because it keeps failing |
 //! | `refused.rs` | `alloy tools refused`: the data that endpoints have refused |
 //! | `table.rs` | human-readable tables |
@@ -30,7 +30,6 @@ mod manual;
 mod refused;
 mod reload;
 mod run;
-pub(crate) mod selector;
 mod series;
 mod set_aside;
 mod table;

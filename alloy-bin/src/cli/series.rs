@@ -11,9 +11,9 @@ use alloy_wal::Inspection;
 use anyhow::{Context, bail};
 use clap::Subcommand;
 
-use super::selector::Selector;
 use super::table::table;
 use crate::tools::stored::samples_of;
+use alloy_relabel::internal::Selector;
 
 /// The most series of a report. Each takes about 400 bytes.
 const SERIES_MAX: usize = 10_000_000;
@@ -71,7 +71,9 @@ pub(super) fn run(report: &Report) -> anyhow::Result<ExitCode> {
         Report::Samples {
             selector,
             directory,
-        } => samples(&read(directory, |labels| selector.matches(labels))?),
+        } => samples(&read(directory, |labels| {
+            selector.matches(labels.as_ref())
+        })?),
     };
     super::print(text.as_bytes())
 }

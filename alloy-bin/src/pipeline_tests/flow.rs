@@ -160,7 +160,7 @@ impl Flow {
             }
         };
         if let Some(selector) = &expectation.select {
-            records.retain(|record| selector.matches(&record.selectable()));
+            records.retain(|record| selector.matches(record.selectable().as_ref()));
         }
         // The order of series depends on hashes.
         if kind == Kind::Sample {

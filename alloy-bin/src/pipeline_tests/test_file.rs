@@ -12,8 +12,8 @@ use super::otlp;
 use super::record::{Clock, Kind, Record};
 use super::text_file::TextFile;
 use super::yaml::{self, Content, Error, Fields, Node};
-use crate::cli::selector::Selector;
 use crate::offline::{Mapping, PathMap};
+use alloy_relabel::internal::Selector;
 
 /// The most lines of one input. Each line is kept once for each stage.
 const LINES_MAX: usize = 100_000;

@@ -9,12 +9,12 @@ use alloy_formats::telemetry::{Labels, LogBatch, TENANT_LABEL};
 use anyhow::{Context as _, anyhow, ensure};
 
 use super::{Detail, Flow};
-use crate::cli::selector::Selector;
 use crate::components::{loki, prometheus};
 use crate::pipeline_tests::execution::Batch;
 use crate::pipeline_tests::journey;
 use crate::pipeline_tests::record::{Pairs, Record};
 use crate::tools::stored::{samples_of, streams_of};
+use alloy_relabel::internal::Selector;
 
 impl Flow {
     /// Scrapes the selected targets of a `prometheus.scrape` once.
@@ -33,8 +33,9 @@ impl Flow {
         let arguments: prometheus::scrape::Arguments = self.decode(index)?;
         let mut targets = self.targets(index)?;
         let mut keys = BTreeSet::new();
-        let is_selected =
-            |target: &Target| select.is_none_or(|only| only.matches(&Labels::new(&target.0)));
+        let is_selected = |target: &Target| {
+            select.is_none_or(|only| only.matches(Labels::new(&target.0).as_ref()))
+        };
         targets.retain(|target| is_selected(target) && keys.insert(target.key()));
         if targets.is_empty() {
             self.notes
@@ -83,7 +84,7 @@ impl Flow {
         select: &Selector,
     ) -> anyhow::Result<()> {
         let mut targets = self.source_targets(index)?;
-        targets.retain(|target| select.matches(&Labels::new(&target.0)));
+        targets.retain(|target| select.matches(Labels::new(&target.0).as_ref()));
         let node = &self.nodes.all[index];
         ensure!(
             !targets.is_empty(),

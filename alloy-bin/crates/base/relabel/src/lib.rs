@@ -8,6 +8,7 @@
 //! | `explained.rs` | the effect of each rule on one set of labels, for status pages |
 //! | `series_cache.rs` | the result for each series, so that the rules run only once per series |
 //! | `known_series.rs` | the results for groups of series that come again |
+//! | `selector.rs` | PromQL's selectors of series |
 //!
 //! Source: <https://prometheus.io/docs/prometheus/latest/configuration/configuration/#relabel_config>.
 //! Invariant: this crate depends on no component and no async runtime.
@@ -18,6 +19,7 @@ mod known_series;
 mod label_set;
 mod pattern;
 mod rules;
+mod selector;
 mod series_cache;
 
 pub use alloy_go_compat::regex::go_regex;
@@ -25,6 +27,12 @@ pub use explained::{Explained, Labels, Step};
 pub use label_set::LabelSet;
 pub use rules::Rules;
 pub use series_cache::{CacheLimit, Outcome, Relabeler};
+
+/// Items for the agent's other crates. They are no API, and may change in any version.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::selector::Selector;
+}
 
 #[cfg(test)]
 mod tests;

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use alloy_formats::telemetry::Labels;
+use alloy_formats::telemetry::LabelsRef;
 use alloy_go_compat::regex::anchored_go_regex;
 use regex::Regex;
 
@@ -10,21 +10,21 @@ const EXPECTED: &str = r#"expected a selector such as up{job="node", instance=~"
 
 /// The conditions that a series must all meet.
 #[derive(Debug, Clone)]
-pub(crate) struct Selector(Vec<Matcher>);
+#[doc(hidden)]
+pub struct Selector(Vec<Matcher>);
 
 #[derive(Debug, Clone)]
 struct Matcher {
     label: String,
     pattern: Regex,
     /// The text with which every value begins that the pattern matches.
-    #[cfg_attr(not(feature = "pipeline_tests"), allow(dead_code))]
     beginning: String,
     is_negated: bool,
 }
 
 impl Selector {
     /// Returns true if the series is selected. A missing label counts as an empty one.
-    pub(crate) fn matches(&self, labels: &Labels) -> bool {
+    pub fn matches(&self, labels: LabelsRef<'_>) -> bool {
         self.0.iter().all(|matcher| {
             matcher
                 .pattern
@@ -34,8 +34,7 @@ impl Selector {
     }
 
     /// Returns the labels that a selected series must have, each with the beginning of its value.
-    #[cfg(feature = "pipeline_tests")]
-    pub(crate) fn required(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub fn required(&self) -> impl Iterator<Item = (&str, &str)> {
         let all = self.0.iter();
         all.filter(|matcher| matcher.pattern.is_match("") == matcher.is_negated)
             .map(|matcher| (matcher.label.as_str(), matcher.beginning.as_str()))
@@ -133,13 +132,14 @@ fn split_text(text: &str) -> Option<(String, &str)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use alloy_formats::telemetry::Labels;
 
     fn check(text: &str, expected: Option<bool>) {
         let labels = Labels::new([("__name__", "up"), ("job", "a.\"b,}")]);
         assert_eq!(
             text.parse::<Selector>()
                 .ok()
-                .map(|selector| selector.matches(&labels)),
+                .map(|selector| selector.matches(labels.as_ref())),
             expected,
             "{text}"
         );
