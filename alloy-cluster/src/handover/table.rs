@@ -380,8 +380,11 @@ impl Table {
             && entry.acts()
         {
             entry.write(&self.me, state);
+            // A key that gets a successor is copied anyway.
+            if entry.seats.keeper(&self.me).is_some() {
+                self.replicas.mark_changed(now, key);
+            }
             self.note_unsaved(key);
-            self.replicas.mark_changed(now, key);
         }
     }
 
