@@ -327,7 +327,11 @@ impl Outbox {
                     .run_until(Box::pin(self.logs.flush(patience)))
                     .await;
                 let answer = self.sender.endpoint_status().answer_patience();
-                dispatching.finish(stopped + patience.max(answer)).await;
+                // A backlog uses up the patience, and the requests that are under way then would be sent twice.
+                let last_answers = Instant::now() + answer.min(4 * self.extra_requests().1);
+                dispatching
+                    .finish(last_answers.max(stopped + patience.max(answer)))
+                    .await;
                 if let Some(Link::Cluster(destination)) = self.logs.link.get() {
                     destination.withdraw_later();
                 }

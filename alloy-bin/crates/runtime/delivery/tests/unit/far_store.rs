@@ -142,3 +142,21 @@ async fn a_refusal_among_parallel_requests_costs_only_the_bad_series() {
     let counts = [&metrics.sent_items, &metrics.rejected_items].map(count);
     assert_eq!((store.stored().len(), counts), (299, [299, 1]));
 }
+
+#[tokio::test]
+async fn a_stop_in_a_backlog_waits_for_the_requests_that_are_under_way() {
+    let (world, store) = start().await;
+    store.delay(|_| 10 * ROUND_TRIP);
+    let outbox = world.open().await;
+    // This takes longer than any wait of a stop.
+    for time in 0..10 {
+        outbox.accept(&scrape(1, time, 0..200)).await.unwrap();
+    }
+    let stop = CancellationToken::new();
+    stop.cancel();
+    outbox.run(stop, || Duration::from_secs(5)).await;
+    store.is_idle().await;
+    let acknowledged = outbox.figures().sent_items.load(Ordering::Relaxed);
+    assert!(store.most_at_a_time() > 2 && acknowledged < 4000);
+    assert_eq!(store.stored().len() as u64, acknowledged);
+}
