@@ -6,10 +6,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use rustix::fs::inotify;
+use tokio::net::unix::pipe::Receiver;
+use tokio::time::Instant;
 
-/// The interval at which the kernel is asked for notifications, with a system call that does not
-/// block. Other programs may write to the same folder all the time, and the files are not checked
-/// more often than this.
+/// The interval at which notifications are read while there are any. Other programs may write to the
+/// same folder all the time, and the files are not checked more often than this.
 const ASK_EVERY: Duration = Duration::from_millis(500);
 
 /// Reports changes in the folders of files. Some file systems report none (NFS, some container
@@ -54,7 +55,19 @@ impl FolderNotices {
         let mut buffer = [0; 4096];
         let mut is_any = false;
         while !is_any {
-            tokio::time::sleep(ASK_EVERY).await;
+            let mut next = Instant::now() + ASK_EVERY;
+            // If the runtime cannot watch the descriptor, it is read in each interval.
+            if let Ok(watched) = self
+                .0
+                .try_clone()
+                .and_then(Receiver::from_owned_fd_unchecked)
+            {
+                let _ = watched.readable().await;
+            }
+            while next < Instant::now() {
+                next += ASK_EVERY;
+            }
+            tokio::time::sleep_until(next).await;
             while rustix::io::read(&self.0, &mut buffer).is_ok_and(|read| read > 0) {
                 is_any = true;
             }
