@@ -45,7 +45,7 @@ pub struct KnownSamples {
     /// The exemplars and native histograms, with their places.
     pub extras: Vec<(u32, Extras)>,
     read: ReadSeries,
-    labels: OnceLock<Arc<SampleBatch>>,
+    pub(super) labels: OnceLock<Arc<SampleBatch>>,
     parts: Option<ReadParts>,
     /// This is set when `parts` is called.
     read_parts: OnceLock<()>,

@@ -7,6 +7,7 @@
 //! | `lane.rs` | the lanes of series that move between the members of a cluster |
 //! | `lanes.rs` | a value for each target that sends batches |
 //! | `known_series.rs` | samples whose series are known from an earlier batch |
+//! | `partition.rs` | some of these series as groups of their own |
 //! | `native_histogram.rs` | a sample that is a whole histogram |
 //! | `metadata.rs` | type, help and unit of a family of metrics |
 //! | `logs.rs` | a batch of log lines, grouped by stream |
@@ -28,6 +29,7 @@ mod metadata;
 mod metrics;
 mod native_histogram;
 mod otlp;
+mod partition;
 mod profiles;
 mod samples;
 mod work;
@@ -45,6 +47,8 @@ pub use native_histogram::{
     CUSTOM_BUCKETS_SCHEMA, HistogramCounts, NativeHistogram, ResetHint, Span,
 };
 pub use otlp::{Dropped, OtlpBatch, Signal};
+#[doc(hidden)]
+pub use partition::Partition;
 pub use profiles::{Profile, ProfileBatch, ProfileContent};
 #[doc(hidden)]
 pub use samples::AHEAD_MS_MAX;
