@@ -13,6 +13,7 @@ use super::record::{Clock, Kind, Pairs, Record};
 use super::statements;
 use super::test_file::{Data, Expectation, Input, Setting};
 use super::vocabulary::Vocabulary;
+use crate::components::prometheus;
 use crate::offline::Builder;
 
 /// The receiving components that run in tests, because they need no network and no storage.
@@ -57,6 +58,7 @@ pub(super) enum Detail {
 pub(super) struct Flow {
     nodes: Nodes,
     clock: Clock,
+    hostname: String,
     detail: Detail,
     visits: Vec<Visit>,
     /// The journeys in the order in which they were made, each with its node.
@@ -75,6 +77,8 @@ struct Visit {
     endpoints: Option<Vec<Vec<Record>>>,
     /// The reason why it could not work on its data.
     failure: Option<String>,
+    /// The state of a scraping component that has had pages.
+    pages: Option<prometheus::scrape::Preview>,
 }
 
 impl Flow {
@@ -90,6 +94,7 @@ impl Flow {
             visits: nodes.all.iter().map(|_| Visit::default()).collect(),
             nodes,
             clock: setting.clock,
+            hostname: setting.hostname.clone(),
             detail,
             journeys: Vec::new(),
             notes: Vec::new(),
@@ -98,6 +103,7 @@ impl Flow {
         for input in inputs {
             flow.give(input).with_context(|| input.place.clone())?;
         }
+        flow.write_sums()?;
         for index in (0..flow.visits.len()).rev() {
             let batches = std::mem::take(&mut flow.visits[index].waiting);
             let records = batches

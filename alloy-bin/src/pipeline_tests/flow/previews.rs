@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use alloy_component::Target;
+use alloy_component::{Account, Target};
 use alloy_config::{Decode, FromValue, Value, decode_block};
 use alloy_formats::telemetry::{Labels, LogBatch, TENANT_LABEL};
 use anyhow::{Context as _, anyhow, ensure};
@@ -30,7 +30,10 @@ impl Flow {
             is_scrape,
             "only prometheus.scrape reads a page; give `samples` to {id}"
         );
-        let arguments: prometheus::scrape::Arguments = self.decode(index)?;
+        let mut pages = match self.visits[index].pages.take() {
+            Some(pages) => pages,
+            None => prometheus::scrape::Preview::new(self.decode(index)?, &self.hostname, &id),
+        };
         let mut targets = self.targets(index)?;
         let mut keys = BTreeSet::new();
         let is_selected = |target: &Target| {
@@ -41,8 +44,10 @@ impl Flow {
             self.notes
                 .push(format!("{id} has no target that answers with the page"));
         }
+        let account = Account::default();
         for target in &targets {
-            match arguments.preview(&id, target, page, self.clock.ns() / 1_000_000) {
+            let scraped = account.enter(|| pages.scrape(target, page, self.clock.ns() / 1_000_000));
+            match scraped {
                 Ok((batch, error)) => {
                     let address = target.get("__address__").unwrap_or_default();
                     self.notes
@@ -60,6 +65,26 @@ impl Flow {
                     self.forward(index, &batch)?;
                 }
                 Err(error) => self.notes.push(format!("{id}: {error}")),
+            }
+        }
+        let problems = account
+            .problems()
+            .into_iter()
+            .filter(|problem| problem.fate.is_none());
+        self.notes
+            .extend(problems.map(|problem| format!("{id}: {}", problem.detail)));
+        self.visits[index].pages = Some(pages);
+        Ok(())
+    }
+
+    /// Sends the sums of each component that has had pages.
+    pub(super) fn write_sums(&mut self) -> anyhow::Result<()> {
+        for index in 0..self.visits.len() {
+            let Some(pages) = self.visits[index].pages.take() else {
+                continue;
+            };
+            for sums in pages.sums(self.clock.ns() / 1_000_000) {
+                self.forward(index, &Batch::Samples(sums))?;
             }
         }
         Ok(())
@@ -163,7 +188,13 @@ impl Flow {
             for (endpoint, (rules, pieces)) in arguments.preview(samples).into_iter().enumerate() {
                 for piece in pieces {
                     for sent in samples_of(&piece.body).context("a request cannot be read")? {
-                        endpoints[endpoint].extend(Batch::Samples(sent).records(self.clock));
+                        for mut record in Batch::Samples(sent).records(self.clock) {
+                            let tenant = piece.tenant.as_deref();
+                            record
+                                .labels
+                                .extend(tenant.map(|name| (TENANT_LABEL.into(), name.into())));
+                            endpoints[endpoint].push(record);
+                        }
                     }
                 }
                 if self.detail == Detail::Journeys {

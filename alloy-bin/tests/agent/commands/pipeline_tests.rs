@@ -484,6 +484,34 @@ fn the_example_in_the_manual_passes() {
     world.check("test logs.test.yaml", 1, block("text"), "");
 }
 
+#[test]
+#[cfg(feature = "sums")]
+fn the_test_in_the_guide_on_sums_passes_and_finds_a_rule_that_saves_nothing() {
+    let page = include_str!("../../../../docs/guides/send-less.md");
+    let block = |language: &str| {
+        let (_, rest) = page
+            .split_once(&format!("```{language}\n"))
+            .expect("a block");
+        rest.split_once("```").expect("its end").0
+    };
+    let others = "discovery.relabel \"pods\" { targets = [] }
+        prometheus.remote_write \"default\" { endpoint { url = \"http://store\" } }";
+    let config = block("alloy").to_owned() + others;
+    let world = World::new(&[("config.alloy", &config), ("a.test.yaml", block("yaml"))]);
+    let (code, out, err) = world.run("test a.test.yaml");
+    assert_eq!((code, err.as_str()), (0, ""), "{out}");
+    let wrong = config.replace("\"instance\", ", "");
+    std::fs::write(world.0.path().join("config.alloy"), wrong).expect("writable");
+    fails(
+        &world,
+        "test a.test.yaml",
+        &[
+            "instance=\"10.0.0.2:80\"",
+            "summed_by=\"localhost/prometheus.scrape.pods\"} 5",
+        ],
+    );
+}
+
 /// Returns the fixtures with a file `a.test.yaml`, whose only test has this input and this expectation.
 fn with_test(input: &str, expectation: &str) -> World {
     let indented = |text: &str| text.replace("; ", "\n    ");

@@ -11,6 +11,7 @@ mod series;
 mod shaping;
 mod shards;
 mod taken;
+mod tenants;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval_at};
 
 use crate::future_samples::Timely;
-use alloy_component::{ConsumeError, Context, ExportType, Flow, export};
+use alloy_component::{ConsumeError, Context, ExportType, Flow, discard, export};
 use alloy_delivery::{
     Batching, Form, Group, NewerForm, OnTooManyRequests, Options, Outbox, Piece, Policy, Retry,
     Sink, SinkArguments, SinkComponent, WalSettings,
@@ -40,6 +41,7 @@ use families::Families;
 use shaping::{Made, Shaping};
 use shards::Shards;
 use taken::Taken;
+use tenants::INVALID_TENANT;
 
 /// Default number of requests in flight for an endpoint without a backlog; `queue_config` can change it. Four
 /// requests keep a link of 100 ms busy with 80,000 samples a second.
@@ -135,7 +137,10 @@ impl EndpointArguments {
             sent_metadata: AtomicU64::new(0),
             shards,
         };
-        let policy = Policy::default().with_series().with_segments(wal);
+        let mut policy = Policy::default().with_series().with_segments(wal);
+        if self.tenant_label.is_some() {
+            policy = policy.with_tenants();
+        }
         Ok((options, policy.with_requests_max(queue.max_shards), state))
     }
 }
@@ -210,7 +215,8 @@ impl Endpoints {
             .all
             .iter()
             .nth(index)
-            .filter(|(_, state)| state.metadata.send)
+            // Each tenant would learn the names of all metrics.
+            .filter(|(_, state)| state.metadata.send && !state.shaping.has_tenants())
         else {
             return;
         };
@@ -252,7 +258,9 @@ impl Sink for Endpoints {
     }
 
     fn stores_several(&self) -> bool {
-        self.all.iter().all(|(_, state)| !state.shaping.has_rules())
+        self.all
+            .iter()
+            .all(|(_, state)| !state.shaping.has_rules() && !state.shaping.has_tenants())
     }
 
     async fn store_several(&self, batches: &[SampleBatch]) -> Result<(), ConsumeError> {
@@ -278,6 +286,9 @@ impl Sink for Endpoints {
             .store(&self.id, |endpoint| &pieces[endpoint])
             .await?;
         timely.iter().flatten().for_each(Timely::discard);
+        if let Some((samples, name)) = made.invalid_tenants {
+            discard(&INVALID_TENANT, samples, format_args!("{name:?}"));
+        }
         for (rules, pieces) in self.rules.iter().zip(&pieces) {
             if let Some(rules) = rules {
                 let taken = batches.iter().map(|batch| batch.len() as u64).sum();

@@ -3,6 +3,7 @@
 //!
 //! This file passes the arguments to a [`JobTargets`], which tells the [`Scraper`] what has changed.
 
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
@@ -16,9 +17,10 @@ use alloy_component::{
 use alloy_config::{Body, Decode};
 use alloy_formats::telemetry::{Page, SampleBatch};
 use alloy_relabel::Rules;
-use alloy_scraping::internal::{JobTargets, Preparation, TargetChanges, scrape_given_page};
+use alloy_scraping::internal::{Arrival, GivenTarget, JobTargets, Preparation, TargetChanges};
 use alloy_scraping::scraper::{Clustering, Options, Pace, Scraper};
 use alloy_scraping::{NamePolicy, SeriesRules, Spec, SpecError};
+use alloy_sums::internal::{Reduction, Trial};
 
 /// The arguments of the block.
 pub struct Arguments {
@@ -26,15 +28,21 @@ pub struct Arguments {
     forward_to: Vec<MetricsReceiver>,
     clustering: Clustering,
     options: Options,
+    sums: alloy_sums::internal::Arguments,
 }
 
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
+        let (targets, forward_to) = (body.required("targets"), body.required("forward_to"));
+        let options = options(body);
+        let (clustering, sums) =
+            alloy_sums::internal::Arguments::read(body, options.pace().interval);
         Arguments {
-            targets: body.required("targets"),
-            forward_to: body.required("forward_to"),
-            clustering: body.block("clustering").unwrap_or_default(),
-            options: options(body),
+            targets,
+            forward_to,
+            clustering,
+            options,
+            sums,
         }
     }
 }
@@ -50,23 +58,61 @@ fn options(body: &mut Body<'_>) -> Options {
     options
 }
 
-impl Arguments {
-    /// Returns the samples that the component `id` makes of a target's page, and the reason if the target is down. This is
-    /// for `alloy test`, and sends no request.
-    #[doc(hidden)]
-    pub fn preview(
-        &self,
-        id: &str,
+/// A component whose targets answer with given pages. This is for `alloy test`, and sends no request.
+#[doc(hidden)]
+pub struct Preview {
+    id: String,
+    arguments: Arguments,
+    /// The targets that have had a page, by their keys. They are kept only for sums and budgets.
+    targets: HashMap<u64, GivenTarget>,
+    sums: Option<Trial>,
+}
+
+impl Preview {
+    /// Creates the component `id` of the agent with this name.
+    pub fn new(arguments: Arguments, member: &str, id: &str) -> Self {
+        let sums = Trial::new(&arguments.sums, member, id);
+        Preview {
+            id: id.to_owned(),
+            arguments,
+            targets: HashMap::new(),
+            sums,
+        }
+    }
+
+    /// Returns the samples that the component makes of a target's next page, and the reason if the target is down.
+    pub fn scrape(
+        &mut self,
         target: &Target,
         page: &str,
         time_ms: i64,
     ) -> Result<(SampleBatch, Option<String>), SpecError> {
-        let common = self.options.common(id, &self.clustering.excluded_labels);
-        let pace = Pace::of(target, self.options.pace())
-            .map_err(|reason| SpecError::new(target, reason))?;
-        let settings = self.options.settings_for(self.targets.count(), pace);
+        let Arguments {
+            targets,
+            clustering,
+            options,
+            ..
+        } = &self.arguments;
+        let common = options.common(&self.id, &clustering.excluded_labels);
+        let pace =
+            Pace::of(target, options.pace()).map_err(|reason| SpecError::new(target, reason))?;
+        let settings = options.settings_for(targets.count(), pace);
         let spec = Spec::new(target, &common)?;
-        Ok(scrape_given_page(spec, settings, page, time_ms))
+        let (key, reducer) = (spec.key, self.sums.as_ref().map(Trial::reducer));
+        let known = self.targets.remove(&key);
+        let mut target = known
+            .unwrap_or_else(|| GivenTarget::start(spec, settings, reducer, None, Arrival::New));
+        let scraped = target.scrape(page, time_ms);
+        self.targets.extend(reducer.map(|_| (key, target)));
+        Ok(scraped)
+    }
+
+    /// Returns the sums of all pages.
+    pub fn sums(self, time_ms: i64) -> Vec<SampleBatch> {
+        self.sums
+            .iter()
+            .flat_map(|sums| sums.values(time_ms))
+            .collect()
     }
 }
 
@@ -74,6 +120,7 @@ impl Arguments {
 pub struct Scrape {
     id: Arc<str>,
     scraper: Scraper,
+    reduction: Reduction,
     outlet: Outlet,
     health: Health,
     job: Mutex<JobTargets>,
@@ -88,13 +135,17 @@ impl Scrape {
             forward_to,
             clustering,
             options,
+            sums,
         } = arguments;
         let zone_labels = self.scraper.zone_labels();
         let preparation =
-            Preparation::new(&self.id, &options, &clustering.excluded_labels, zone_labels);
+            Preparation::new(&self.id, &options, &clustering.excluded_labels, zone_labels)
+                .with_grouping(sums.grouping());
         let fallback = clustering.falls_back.then_some(options.pace().interval);
         let receivers = self.outlet.fanout(forward_to);
         let mut job = self.job.lock().expect("no code panics while holding it");
+        self.scraper
+            .set_reducer(self.reduction.configure(&sums, &receivers));
         let mut changes = TargetChanges::default();
         job.update(
             preparation,
@@ -135,10 +186,12 @@ impl Component for Scrape {
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
         let scraper = Scraper::new(&context, arguments.clustering.sharing)?;
+        let reduction = Reduction::new(&context);
         let Context { id, health, .. } = context;
         let scrape = Scrape {
             id,
             scraper,
+            reduction,
             outlet: Outlet::default(),
             health,
             job: Mutex::default(),
@@ -148,7 +201,9 @@ impl Component for Scrape {
     }
 
     async fn run(&self, stop: CancellationToken) {
-        self.scraper.run(stop).await;
+        self.reduction
+            .run(stop, |stop| self.scraper.run(stop))
+            .await;
     }
 
     fn target(&self, key: u64) -> Option<SharedTarget> {
@@ -163,6 +218,7 @@ impl Component for Scrape {
 
     fn collect(&self, page: &mut Page) {
         self.scraper.collect(page);
+        self.reduction.collect(page);
     }
 
     fn watch(&self, watcher: Watcher) -> Result<(), Watcher> {

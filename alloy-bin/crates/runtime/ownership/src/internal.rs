@@ -5,7 +5,7 @@ pub use crate::lock::lock;
 pub use crate::member::finished_work::FinishedWork;
 
 pub use crate::member::key_changes::KeyChanges;
-pub use crate::member::shard::Preview;
+pub use crate::member::shard::{Preview, Previewed};
 pub use crate::placement::Placement;
 pub use crate::rollout::announcement::{Stage, Status};
 pub use crate::rollout::protocol::{Beginning, Rollout, Verdict};

@@ -16,10 +16,28 @@ const FORMATS: [Format; 3] = [
 ];
 const GZIP: u8 = 0;
 const SNAPPY: u8 = 1;
-/// Any number of zstd frames. Earlier versions cannot read these, so only the copies for a crash have them.
+/// Any number of zstd frames. Version 0.3.0 cannot read these, so only the copies for a crash and pages with the state
+/// of a reducer have them.
 const ZSTD: u8 = 2;
 /// The first bytes of a page in Prometheus text that consists of zstd frames.
 pub(super) const ZSTD_HEAD: [u8; 2] = [ZSTD, 0];
+
+/// The beginning of a zstd frame that decoders skip (RFC 8878, section 3.1.2). If it is the first frame, it has the state of
+/// the target's reducer.
+const SKIPPABLE: [u8; 4] = 0x184D_2A50_u32.to_le_bytes();
+
+/// Returns the first bytes of a page that has the state of a reducer. The zstd frames of the series follow.
+pub(super) fn head_with_state(state: &[u8]) -> Vec<u8> {
+    let length = (state.len() as u32).to_le_bytes();
+    [&ZSTD_HEAD[..], &SKIPPABLE, &length, state].concat()
+}
+
+/// Returns the state of a reducer that a page has.
+pub(super) fn state(handed: &[u8]) -> Option<&[u8]> {
+    let frame = handed.strip_prefix(&ZSTD_HEAD)?.strip_prefix(&SKIPPABLE)?;
+    let (length, rest) = frame.split_first_chunk()?;
+    rest.get(..u32::from_le_bytes(*length) as usize)
+}
 
 /// Compresses a page in Prometheus text: with snappy, which is fast, or else with gzip. `None`: it has `bytes_max` bytes or more even so.
 pub(super) fn pack(page: &[u8], bytes_max: usize) -> Option<Vec<u8>> {

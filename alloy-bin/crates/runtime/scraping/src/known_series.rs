@@ -98,7 +98,33 @@ impl KnownSeries {
     /// Returns the series for the member that takes over if this one fails, in a format that [`KnownSeries::inherit`] reads.
     /// Series that would take more than `bytes_max` bytes are left out.
     pub(super) fn copy(&self, bytes_max: usize) -> Vec<u8> {
-        let mut copy = handed_page::ZSTD_HEAD.to_vec();
+        self.add_frames(handed_page::ZSTD_HEAD.to_vec(), bytes_max)
+    }
+
+    /// Does the same as [`KnownSeries::copy`] with the state of the target's reducer. `None`: the state alone is too long.
+    pub(super) fn copy_with_state(&self, state: &[u8], bytes_max: usize) -> Option<Vec<u8>> {
+        let head = (state.len() < bytes_max).then(|| handed_page::head_with_state(state))?;
+        Some(self.add_frames(head, bytes_max))
+    }
+
+    /// Returns the series of the last page, and the state of a reducer if the previous owner has sent one.
+    pub(super) fn last_page(&mut self, reading: Reading<'_>) -> (SampleBatch, Option<Vec<u8>>) {
+        let state = self
+            .inherited
+            .as_deref()
+            .and_then(handed_page::state)
+            .map(<[u8]>::to_vec);
+        self.read_inherited(reading);
+        let samples = |group: &Group| {
+            let mut samples = group.samples(vec![(0, 0.0); group.len()]);
+            samples.ended = group.ended.clone();
+            samples
+        };
+        let groups = self.groups.iter().map(samples).collect();
+        (SampleBatch::of_groups(reading.lane, groups, None), state)
+    }
+
+    fn add_frames(&self, mut copy: Vec<u8>, bytes_max: usize) -> Vec<u8> {
         for group in &self.groups {
             if copy.len() + group.lines.text.frame().len() <= bytes_max {
                 group.write_frame(&mut copy);

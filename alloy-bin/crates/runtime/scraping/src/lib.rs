@@ -24,6 +24,7 @@
 //! | `owed_markers.rs` | the staleness markers that receivers have refused |
 //! | `merged_targets.rs` | the warning about different targets that `excluded_labels` makes one |
 //! | `series_rules.rs` | relabeling rules for the series of pages |
+//! | `reducer.rs` | the traits through which sums and budgets change the samples of targets |
 //! | `shape.rs` | the order of a series' labels, computed once for many series |
 //! | `settings.rs` | how the targets of a component are scraped, and the series that the agent adds |
 //! | `shared_target.rs` | the results that a stalled or cut-off member must not write |
@@ -48,6 +49,7 @@ mod metrics;
 mod owed_markers;
 mod page;
 mod policy;
+mod reducer;
 mod schedule;
 mod scrape_loop;
 pub mod scraper;
@@ -80,8 +82,10 @@ pub use target_labels::TargetLabels;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::merged_targets::MergedTargets;
+    pub use crate::reducer::{Arrival, Reducer, ScrapeResult, Start, StateDetail, TargetReducer};
+    pub use crate::scraper::grouping::Grouping;
     pub use crate::scraper::job_targets::JobTargets;
     pub use crate::scraper::preparation::{Preparation, Prepared};
     pub use crate::scraper::table::TargetChanges;
-    pub use crate::target::given_page::scrape_given_page;
+    pub use crate::target::given_page::GivenTarget;
 }

@@ -5,6 +5,7 @@
 //! | --- | --- |
 //! | `options.rs`, `pace.rs` | the arguments; the interval and timeout of a target |
 //! | `job.rs`, `preparation.rs` | the settings of a job; discovered labels -> key, URL and labels |
+//! | `grouping.rs` | the labels that keep targets on one member |
 //! | `job_targets.rs` | a job's new list of targets -> changes |
 //! | `table.rs`, `listed.rs`, `updates.rs` | the targets of all jobs, and how changes reach them and the cluster |
 //! | `shown_labels.rs` | the labels of targets while pages show them |
@@ -16,6 +17,7 @@
 mod additions;
 mod copies;
 mod fallback;
+pub(crate) mod grouping;
 mod job;
 pub(crate) mod job_targets;
 mod listed;
@@ -55,8 +57,9 @@ use self::renames::Scrapers;
 use self::shown_labels::ShownLabels;
 use self::successors::Successors;
 use self::taken_slots::TakenSlots;
-use self::updates::{Current, lock};
+use self::updates::{Current, is_same, lock};
 use self::waiting_markers::WaitingMarkers;
+use crate::reducer::{Arrival, Reducer};
 use crate::scrape_loop::{Run, ScrapeLoop};
 use crate::slots::Slots;
 use crate::target::Setup;
@@ -65,6 +68,7 @@ use alloy_component::internal::long_work;
 use alloy_component::{Account, Context, Fanout, Removal};
 use alloy_formats::telemetry::{Page, SampleBatch, write_metrics};
 use alloy_http::HttpClient;
+use alloy_ownership::internal::Previewed;
 use alloy_ownership::{Origin, Shard, Sharing, Turn, ZoneLabels};
 use alloy_system::internal::BoxFuture;
 
@@ -255,10 +259,9 @@ impl Scraper {
                     self.follow(&scrape_loop, &mut targets, &mut successors).await;
                     match turn {
                         Turn::Start { key, state, origin } => {
-                            let inherited = self.inherit(key, state, origin);
-                            let states = std::iter::once(inherited).chain(successors.take(key));
-                            let before = states.max_by_key(|before| before.done_ms);
-                            self.begin(&scrape_loop, &mut targets, key, before.unwrap_or_default());
+                            let (inherited, arrival) = self.inherit(key, state, origin);
+                            let before = successors.take(key).filter(|own| own.done_ms >= inherited.done_ms);
+                            self.begin(&scrape_loop, &mut targets, key, (before.unwrap_or(inherited), arrival));
                         }
                         Turn::Stop { key } => match targets.remove(&key) {
                             Some(running) => {
@@ -294,7 +297,7 @@ impl Scraper {
                 .then(|| self.scrapers.continuation(key, &running))
                 .flatten();
             match (running.run.ended().await, next) {
-                (Some(ended), Some(next)) => next.inherit(key, ended.last_slot_ms),
+                (Some(ended), Some(next)) => next.inherit(key, &ended),
                 (Some(mut ended), None) if is_removed => self.end_series(key, &mut ended).await,
                 _ => {}
             }
@@ -359,11 +362,16 @@ impl Scraper {
 
     /// Returns the state with which a target starts. The series come from their copy if the owner has failed, or if its
     /// discovery has dropped the target.
-    fn inherit(&self, key: u64, state: Option<Bytes>, origin: Origin) -> Before {
+    fn inherit(&self, key: u64, state: Option<Bytes>, origin: Origin) -> (Before, Arrival) {
         let mut before = state.map(decode).unwrap_or_default();
-        let copy = self.take_copy(key);
-        if let (Series::Unknown, Some(copy)) = (&before.series, copy) {
-            before.series = Series::Handed(copy);
+        let mut arrival = self.arrival(key, &before, origin);
+        let renamed = self
+            .current()
+            .inherited_pages
+            .remove(&key)
+            .map(|page| (page, Arrival::Handed));
+        if let (Series::Unknown, Some(copy)) = (&before.series, self.take_copy(key).or(renamed)) {
+            (before.series, arrival) = (Series::Handed(copy.0), copy.1);
         }
         if let Some(done_ms) = &mut before.done_ms
             && origin == Origin::Replica
@@ -373,10 +381,34 @@ impl Scraper {
             // The owner's clock was ahead, and it may have taken one more slot than its state tells.
             *done_ms += way.settings.interval.as_millis() as i64;
         }
-        before
+        (before, arrival)
     }
 
-    fn take_copy(&self, key: u64) -> Option<Bytes> {
+    /// Tells whether the values in a state are the last ones that any member has added up.
+    fn arrival(&self, key: u64, before: &Before, origin: Origin) -> Arrival {
+        let Some(done_ms) = before.done_ms else {
+            return Arrival::New;
+        };
+        let is_outdated = self
+            .last_slots()
+            .get(&key)
+            .is_some_and(|own_ms| *own_ms > done_ms);
+        // Another member needs two scrapes for an increase.
+        let is_recent = || {
+            let has_page = matches!(before.series, Series::Handed(_));
+            let is_within = |(_, way): (_, Arc<Way>)| {
+                crate::now_ms() - done_ms < 2 * way.settings.interval.as_millis() as i64
+            };
+            has_page && self.resolve(key).is_some_and(is_within)
+        };
+        if !is_outdated && (origin == Origin::Handed || is_recent()) {
+            Arrival::Handed
+        } else {
+            Arrival::Doubtful
+        }
+    }
+
+    fn take_copy(&self, key: u64) -> Option<(Bytes, Arrival)> {
         self.copies.as_ref()?.take(key)
     }
 
@@ -386,9 +418,10 @@ impl Scraper {
         scrape_loop: &ScrapeLoop,
         targets: &mut HashMap<u64, RunningTarget>,
         key: u64,
-        before: Before,
+        (before, arrival): (Before, Arrival),
     ) {
         let fallback = self.current().fallback;
+        let reducer = self.current().reducer.clone();
         let Some((spec, way)) = self.resolve(key) else {
             // The target was removed in the meantime: the shard will ask to stop it, and gets its
             // answer then.
@@ -401,6 +434,7 @@ impl Scraper {
             receivers: way.receivers.clone(),
             metrics: self.metrics.clone(),
             keeper: (self.sharing == Sharing::Clustered).then(|| self.shard.keeper()),
+            reducer: reducer.clone().map(|reducer| (reducer, arrival)),
             stop: CancellationToken::new(),
         };
         let done_ms = before
@@ -424,12 +458,21 @@ impl Scraper {
             let slots = Slots::new(key, way.settings.interval.as_millis() as i64);
             self.additions().due_after_ms(key, slots, crate::now_ms())
         });
+        let lacks_values = matches!(arrival, Arrival::Doubtful | Arrival::Orphaned);
+        let is_summed = reducer.as_ref().is_some_and(|reducer| reducer.has_sums());
+        let done_ms = match done_ms {
+            Some(done_ms) if is_summed && lacks_values => {
+                Some(scrape_at_once(key, &way.settings, done_ms))
+            }
+            other => other,
+        };
         let before = Before { done_ms, ..before };
         let running = RunningTarget {
             run: scrape_loop.start(setup, before),
             spec,
             way,
             falls_back: fallback.is_some(),
+            reducer,
         };
         targets.insert(key, running);
     }
@@ -445,6 +488,7 @@ impl Scraper {
         let touched = std::mem::take(&mut self.current().touched);
         successors.follow(self, &touched, targets).await;
         let falls_back = self.current().fallback.is_some();
+        let reducer = self.current().reducer.clone();
         let mut changed = Vec::new();
         for key in touched.into_keys() {
             let Some(running) = targets.get(&key) else {
@@ -455,7 +499,8 @@ impl Scraper {
             };
             let has_same_page =
                 spec.name == running.spec.name && spec.labels == running.spec.labels;
-            if !has_same_page || !way.is_as(&running.way) || falls_back != running.falls_back {
+            let has_same_rules = way.is_as(&running.way) && is_same(&reducer, &running.reducer);
+            if !has_same_page || !has_same_rules || falls_back != running.falls_back {
                 changed.push(key);
             }
             consume_budget().await;
@@ -473,7 +518,7 @@ impl Scraper {
                 .await
                 .map(Ended::into_before)
                 .unwrap_or_default();
-            self.begin(scrape_loop, targets, key, before);
+            self.begin(scrape_loop, targets, key, (before, Arrival::Restarted));
         }
     }
 
@@ -555,10 +600,24 @@ impl Scraper {
     }
 }
 
+/// Returns a last slot with which the latest one is due again. A sum can add increases only from its first scrape on.
+fn scrape_at_once(key: u64, settings: &Settings, done_ms: i64) -> i64 {
+    let slots = Slots::new(key, settings.interval.as_millis() as i64);
+    let latest_ms = slots.last(crate::now_ms());
+    if done_ms == latest_ms {
+        done_ms - slots.interval_ms()
+    } else {
+        done_ms
+    }
+}
+
 /// Scrapes a target of the plan once, for a page.
-async fn preview(current: Weak<Mutex<Current>>, key: u64) -> Result<SampleBatch, String> {
+async fn preview(current: Weak<Mutex<Current>>, key: u64) -> Result<Previewed, String> {
     let (spec, way) = find(&current, key).ok_or("the target is gone")?.resolve();
-    crate::target::preview(spec, way.settings.clone(), way.fetcher.clone()).await
+    let reducer = current
+        .upgrade()
+        .and_then(|current| lock(&current).reducer.clone());
+    crate::target::preview(spec, way.settings.clone(), way.fetcher.clone(), reducer).await
 }
 
 /// Returns a target, unless it or its component is gone.
@@ -581,6 +640,7 @@ struct RunningTarget {
     spec: Arc<Spec>,
     way: Arc<Way>,
     falls_back: bool,
+    reducer: Option<Arc<dyn Reducer>>,
 }
 
 /// Encodes a target's state for its next owner: the last slot that was taken, and the series of

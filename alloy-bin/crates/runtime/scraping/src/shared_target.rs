@@ -54,6 +54,11 @@ impl SharedTarget {
         self.may_act() && !self.is_blind()
     }
 
+    /// Returns true if other members may be scraping the target, because this one hears none of them.
+    pub(super) fn is_cut_off(&self) -> bool {
+        self.keeper.cut_off_since().is_some()
+    }
+
     /// Notes that a scrape begins.
     pub(super) fn begin(&mut self) {
         self.began_blind = self.is_blind();

@@ -39,6 +39,7 @@ pub(crate) use self::target_scraper::markers_of_copy;
 use super::fetch::Fetcher;
 use super::known_series::KnownSeries;
 use super::metrics::ScrapeMetrics;
+use super::reducer::{Arrival, Reducer};
 use super::schedule::{Clocks, DueSlot, Schedule, Step, now_ms};
 use super::settings::Settings;
 use super::shared_target::SharedTarget;
@@ -75,6 +76,8 @@ pub(crate) struct Setup {
     pub(crate) metrics: Arc<ScrapeMetrics>,
     /// Set if the members of a cluster share the target.
     pub(crate) keeper: Option<Keeper>,
+    /// Set if the component has sums or budgets.
+    pub(crate) reducer: Option<(Arc<dyn Reducer>, Arrival)>,
     pub(crate) stop: CancellationToken,
 }
 
@@ -113,7 +116,7 @@ impl Target {
     /// Begins a run. Its final state is sent to `ended`.
     pub(crate) fn new(
         id: u64,
-        setup: Setup,
+        mut setup: Setup,
         before: Before,
         ended: oneshot::Sender<Ended>,
     ) -> Box<Self> {
@@ -122,11 +125,20 @@ impl Target {
         let Before { done_ms, series } = before;
         let mut scraper =
             TargetScraper::new(setup.spec, setup.settings, setup.fetcher, setup.metrics);
-        scraper.series = match series {
-            Series::Unknown => KnownSeries::default(),
-            Series::Handed(series) => KnownSeries::inherit(&series),
-            Series::Left(left) => left.0,
-        };
+        match series {
+            Series::Unknown => {}
+            Series::Handed(series) => scraper.series = KnownSeries::inherit(&series),
+            Series::Left(left) => {
+                scraper.series = left.series;
+                if let Some((reducer, _)) = setup.reducer.take() {
+                    scraper.start_reducer(&*reducer, left.state, Arrival::Restarted);
+                }
+                drop(left.reducer);
+            }
+        }
+        if let Some((reducer, arrival)) = setup.reducer {
+            scraper.start_reducer(&*reducer, None, arrival);
+        }
         scraper.shared = setup
             .keeper
             .map(|keeper| Box::new(SharedTarget::new(key, keeper)));
@@ -246,6 +258,9 @@ impl Target {
 
     /// Leaves a slot, and those that have passed since, to the other members.
     fn skip_slot(&mut self, slot_ms: i64) {
+        if let Some(reducer) = &mut self.scraper.reducer {
+            reducer.forget_values();
+        }
         let now = Clocks::read();
         let last_ms = self.slots.last(now.wall_ms).max(slot_ms);
         self.schedule.done(last_ms, now);

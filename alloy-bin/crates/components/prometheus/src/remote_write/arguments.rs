@@ -27,6 +27,8 @@ pub(super) struct EndpointArguments {
     pub(super) metadata: MetadataConfig,
     pub(super) rules: Rules,
     pub(super) sends: Sends,
+    /// The label whose value is the tenant of a series.
+    pub(super) tenant_label: Option<String>,
 }
 
 /// The version of the remote-write message.
@@ -64,13 +66,24 @@ impl Arguments {
     /// Describes the endpoints, and the labels that series get here. Headers can select a tenant.
     pub(super) fn destination(&self) -> String {
         let mut text = format!("{:?}", self.external_labels);
-        for EndpointArguments { common, rules, .. } in &self.endpoints {
+        for EndpointArguments {
+            common,
+            rules,
+            tenant_label,
+            ..
+        } in &self.endpoints
+        {
             let headers: Vec<_> = common
                 .headers
                 .iter()
                 .map(|(name, value)| (name, value.expose()))
                 .collect();
             text += &format!(" {:?} {headers:?} {rules}", common.url);
+            text.extend(
+                tenant_label
+                    .iter()
+                    .map(|label| format!(" tenant {label:?}")),
+            );
         }
         text
     }
@@ -116,6 +129,7 @@ impl Decode for EndpointArguments {
         }
         common.http = with_cloud_identity(body, common.http);
         EndpointArguments {
+            tenant_label: tenant_label(body),
             common,
             message,
             metadata: body.block("metadata_config").unwrap_or_default(),
@@ -127,6 +141,24 @@ impl Decode for EndpointArguments {
             },
         }
     }
+}
+
+fn tenant_label(body: &mut Body<'_>) -> Option<String> {
+    let label = body
+        .optional("tenant_label", None)
+        .filter(|label: &String| !label.is_empty())?;
+    if !cfg!(feature = "sums") {
+        body.error_at(
+            "tenant_label",
+            "tenant_label is not in this build, which was made without the feature \"sums\"",
+        );
+    } else if label == "__name__" {
+        body.error_at(
+            "tenant_label",
+            "a series needs its name; copy it to another label with write_relabel_config",
+        );
+    }
+    Some(label)
 }
 
 /// Reads the blocks `azuread` and `google_iam`.

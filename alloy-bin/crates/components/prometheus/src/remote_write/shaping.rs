@@ -11,6 +11,7 @@ use super::last_records::{GroupRecords, LastRecords, PlainRecords};
 use super::order::sort_by_identifier;
 use super::record::{Places, Record, Samples, Unfit};
 use super::series::{Hashes, record_samples, unique_fingerprint};
+use super::tenants::{self, Tenants};
 use super::{FORM, REQUEST_BYTES};
 use alloy_delivery::{Piece, Series};
 use alloy_formats::telemetry::{
@@ -34,6 +35,8 @@ pub(super) struct Shaping {
     /// The rules of `write_relabel_config`. They see the external labels, so their results contain
     /// these labels.
     relabeler: Option<Arc<Relabeler>>,
+    /// Set if a label names the tenant of each series.
+    tenants: Option<Tenants>,
     /// The encoders. They add the external labels if there are no rules.
     first: RemoteWriteEncoder,
     second: RemoteWrite2Encoder,
@@ -53,11 +56,19 @@ struct Wants {
 
 /// The records that have been created so far for the same batches.
 #[derive(Default)]
-pub(super) struct Made(Vec<(Wants, Message, Arc<Vec<Piece>>)>);
+pub(super) struct Made {
+    shared: Vec<(Wants, Message, Arc<Vec<Piece>>)>,
+    /// The number of samples that are left out because of their tenants, and one of these.
+    pub(super) invalid_tenants: Option<(u64, Arc<str>)>,
+}
 
 impl Shaping {
     pub(super) fn new(arguments: &EndpointArguments, external: &Labels) -> Self {
-        let relabeler = (!arguments.rules.is_empty()).then(|| {
+        // The tenant may be an external label, which a relabeler adds.
+        let is_external = |label: &String| external.get(label).is_some();
+        let needs_relabeler =
+            !arguments.rules.is_empty() || arguments.tenant_label.as_ref().is_some_and(is_external);
+        let relabeler = needs_relabeler.then(|| {
             Arc::new(Relabeler::new(
                 arguments.rules.clone(),
                 external.clone(),
@@ -74,10 +85,16 @@ impl Shaping {
                 metadata: arguments.metadata.send,
             },
             relabeler,
+            tenants: arguments.tenant_label.as_deref().map(Tenants::new),
             first: RemoteWriteEncoder::new(external).sending(sends),
             second: RemoteWrite2Encoder::new(external, sends),
             last: LastRecords::default(),
         }
+    }
+
+    /// Returns true if a label names the tenant of each series.
+    pub(super) fn has_tenants(&self) -> bool {
+        self.tenants.is_some()
     }
 
     /// Returns true if the endpoint has a `write_relabel_config`.
@@ -93,12 +110,16 @@ impl Shaping {
         message: Message,
         made: &mut Made,
     ) -> Arc<Vec<Piece>> {
+        if let Some(tenants) = self.tenants.as_ref().filter(|_| cfg!(feature = "sums")) {
+            let make = |batch| self.make_for_tenants(tenants, batch, message, made);
+            return Arc::new(batches.iter().copied().flat_map(make).collect());
+        }
         if let Some(relabeler) = &self.relabeler {
             let make = |batch| self.make(&relabeler.relabel_known(batch, Instant::now()), message);
             return Arc::new(batches.iter().copied().flat_map(make).collect());
         }
         if let Some((.., pieces)) = made
-            .0
+            .shared
             .iter()
             .find(|(wants, of, _)| *wants == self.wants && *of == message)
         {
@@ -109,7 +130,7 @@ impl Shaping {
             pieces.extend(self.make(batch, message));
         }
         let pieces = Arc::new(pieces);
-        made.0.push((self.wants, message, pieces.clone()));
+        made.shared.push((self.wants, message, pieces.clone()));
         pieces
     }
 
@@ -118,6 +139,33 @@ impl Shaping {
         if self.wants.sends.native_histograms {
             super::custom_buckets::discard_for(endpoint, batch, self.relabeler.as_deref());
         }
+    }
+
+    /// Creates the records of each tenant that the series of a batch have after the rules.
+    fn make_for_tenants(
+        &self,
+        tenants: &Tenants,
+        batch: &SampleBatch,
+        message: Message,
+        made: &mut Made,
+    ) -> Vec<Piece> {
+        let relabeled = self
+            .relabeler
+            .as_ref()
+            .map(|relabeler| relabeler.relabel_known(batch, Instant::now()));
+        let mut pieces = Vec::new();
+        for (tenant, own) in tenants.divide(relabeled.as_ref().unwrap_or(batch)) {
+            if let Some(name) = tenant.clone().filter(|name| !tenants::is_valid(name)) {
+                made.invalid_tenants.get_or_insert((0, name)).0 += own.len() as u64;
+                continue;
+            }
+            let own = self.make(&own, message).into_iter();
+            pieces.extend(own.map(|piece| Piece {
+                tenant: tenant.clone(),
+                ..piece
+            }));
+        }
+        pieces
     }
 
     /// Creates the records of a batch. Most of them have the series of the source's last batch, and only get new samples.

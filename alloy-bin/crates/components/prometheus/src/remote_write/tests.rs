@@ -3,6 +3,8 @@
 
 mod caches;
 mod real;
+#[cfg(feature = "sums")]
+mod tenants;
 mod ticks;
 
 use std::time::Duration;

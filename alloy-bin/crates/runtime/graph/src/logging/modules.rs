@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 /// The crates that the agent consists of.
-const CRATES: [&str; 34] = [
+const CRATES: [&str; 35] = [
     "alloy_bin",
     "alloy_component",
     "alloy_config",
@@ -34,6 +34,7 @@ const CRATES: [&str; 34] = [
     "alloy_relabel",
     "alloy_scraping",
     "alloy_server",
+    "alloy_sums",
     "alloy_syslog",
     "alloy_system",
     "alloy_tailing",

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use alloy_formats::telemetry::SampleBatch;
+use crate::member::shard::Previewed;
 
 use crate::lock::lock;
 use crate::member::history::Change;
@@ -80,7 +80,7 @@ impl Ownership {
 
     /// Scrapes a target once from this member, whoever owns it.
     #[doc(hidden)]
-    pub async fn preview(&self, component: &str, key: u64) -> Result<SampleBatch, String> {
+    pub async fn preview(&self, component: &str, key: u64) -> Result<Previewed, String> {
         let core = self.shards().find(component);
         let scrape = core.and_then(|core| Some(core.preview.get()?(key)));
         scrape.ok_or("its component is gone")?.await

@@ -66,7 +66,11 @@ pub type LabelsOf = dyn Fn(u64) -> Option<Vec<(String, String)>> + Send + Sync;
 
 /// Scrapes the target with a key once, without passing its samples on.
 #[doc(hidden)]
-pub type Preview = dyn Fn(u64) -> BoxFuture<'static, Result<SampleBatch, String>> + Send + Sync;
+pub type Preview = dyn Fn(u64) -> BoxFuture<'static, Result<Previewed, String>> + Send + Sync;
+
+/// The samples of a page, and the series that its component would send if that has sums.
+#[doc(hidden)]
+pub type Previewed = (SampleBatch, Option<SampleBatch>);
 
 /// The keys of one component. When the shard is dropped, the agent stops managing these keys.
 pub struct Shard {

@@ -22,8 +22,8 @@ use bytes::Bytes;
 use self::held::{Held, Orphan};
 use self::sent::Sent;
 use super::{Scraper, decode};
-use crate::known_series::KnownSeries;
-use crate::target::markers_of_copy;
+use crate::reducer::Arrival;
+use crate::target::{TakenSlot, markers_of_copy};
 use crate::{Slots, now_ms};
 use alloy_component::Context;
 use alloy_ownership::{Keeper, Recipient, Relay, Route, Undelivered};
@@ -91,10 +91,12 @@ impl Copies {
     }
 
     /// Notes the series that a target has after a scrape.
-    pub(super) fn note(&self, key: u64, series: &KnownSeries) {
+    pub(super) fn note(&self, slot: &TakenSlot<'_>) {
+        let key = slot.spec.key;
         let holder = self.keeper.replica_holder(key);
         if let Some(holder) = holder.and_then(|name| Member::find(&self.relay.route(), &name)) {
-            self.sent.note(key, holder, series, Instant::now());
+            self.sent
+                .note(key, holder, (slot.series, slot.reducer), Instant::now());
         }
     }
 
@@ -104,7 +106,7 @@ impl Copies {
     }
 
     /// Removes and returns the copy of a target that starts or stops here.
-    pub(super) fn take(&self, key: u64) -> Option<Bytes> {
+    pub(super) fn take(&self, key: u64) -> Option<(Bytes, Arrival)> {
         self.held.take(key)
     }
 
@@ -172,7 +174,9 @@ impl Copies {
             // The owner may have taken one more slot than its state tells.
             let at_ms =
                 done_ms.map_or_else(now_ms, |done_ms| slots.end(slots.after(done_ms), now_ms()));
-            let markers = markers_of_copy(&spec, &way.settings, &series, at_ms);
+            let reducer = scraper.current().reducer.clone();
+            let client = (way.settings.clone(), way.fetcher.clone());
+            let markers = markers_of_copy(spec.clone(), client, reducer.as_deref(), &series, at_ms);
             scraper.end_unless_listed(spec.key, lane, markers).await;
         }
     }

@@ -21,7 +21,13 @@ use alloy_formats::telemetry::SampleBatch;
 const IGNORED_SETTING: Fault = Fault::notice(
     "Label without effect",
     "targets have a label that is a setting only in vmagent",
-    "Give these targets a component with `sample_limit`, `label_limit` or `body_size_limit`, or the label `vm_account_id` for a tenant.",
+    "Give these targets a component with `series_limit`, `sample_limit`, `label_limit` or `body_size_limit`. For a tenant, use `vm_account_id` or `tenant_label`.",
+);
+
+const UNKNOWN_GROUP_LABEL: Fault = Fault::notice(
+    "Label without effect",
+    "each target of a job lacks a label that `group_by` names",
+    "Correct the name, or give the targets this label with a rule.",
 );
 
 /// The discovered targets of one job.
@@ -34,6 +40,7 @@ pub struct JobTargets {
     problem: Option<(usize, Box<SpecError>)>,
     merged: MergedTargets,
     ignored_settings: Condition,
+    unknown_group_label: Condition,
 }
 
 /// The result of preparing a target.
@@ -46,6 +53,8 @@ enum Decision {
         /// A hash of the URL and the labels. Two bytes take no further memory.
         variant: u16,
         has_ignored_setting: bool,
+        /// True if the target has all labels of `group_by`.
+        has_group_labels: bool,
     },
 }
 
@@ -87,6 +96,7 @@ impl JobTargets {
         let (name, excluded) = (&job.preparation.name, job.preparation.excluded_labels());
         self.merged.check(name, excluded, self.variants());
         self.report_ignored_settings(name);
+        self.report_unknown_group_label(&job.preparation);
         if options.target_limit > 0 {
             let count = self.keys().collect::<HashSet<u64>>().len();
             settings.excess = (count > options.target_limit).then_some(count);
@@ -152,6 +162,29 @@ impl JobTargets {
             .set(&IGNORED_SETTING, (count > 0).then(detail));
     }
 
+    fn report_unknown_group_label(&self, preparation: &Preparation) {
+        let has_labels = |(_, outcome): &(_, Decision)| {
+            matches!(
+                outcome,
+                Decision::Accepted {
+                    has_group_labels: true,
+                    ..
+                }
+            )
+        };
+        let is_unknown =
+            self.keys().next().is_some() && !self.outcomes.entries().iter().any(has_labels);
+        let detail = || {
+            format!(
+                "{}: {}",
+                preparation.name,
+                preparation.grouping.names().join(", ")
+            )
+        };
+        self.unknown_group_label
+            .set(&UNKNOWN_GROUP_LABEL, is_unknown.then(detail));
+    }
+
     fn variants(&self) -> impl Iterator<Item = (u64, u64)> {
         let entries = self.outcomes.entries().iter();
         entries.filter_map(|(_, outcome)| match *outcome {
@@ -176,6 +209,8 @@ impl JobTargets {
                 Ok(Some(prepared)) => {
                     let (key, variant) = (prepared.spec.key, variant(&prepared.spec));
                     let has_ignored_setting = prepared.has_ignored_setting;
+                    let mut names = job.preparation.grouping.names().iter();
+                    let has_group_labels = names.all(|name| prepared.spec.labels.has(name));
                     let interval_ms = prepared
                         .pace
                         .interval
@@ -188,6 +223,7 @@ impl JobTargets {
                         interval_ms,
                         variant,
                         has_ignored_setting,
+                        has_group_labels,
                     }
                 }
             });

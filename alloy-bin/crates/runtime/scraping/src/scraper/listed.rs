@@ -38,6 +38,7 @@ pub(super) struct Described {
     pub(super) entry: Entry,
     pub(super) name: Arc<str>,
     pub(super) zone: Option<Arc<str>>,
+    pub(super) affinity: Option<u64>,
 }
 
 /// Only clones are equal.
@@ -93,7 +94,10 @@ impl Listed {
 
     /// Does the same as [`Listed::describe`] for a target that has just been prepared.
     pub(super) fn describe_as(self, prepared: Prepared) -> Described {
-        self.described(&prepared.spec, prepared.pace, prepared.zone)
+        Described {
+            affinity: prepared.affinity,
+            ..self.described(&prepared.spec, prepared.pace, prepared.zone)
+        }
     }
 
     fn described(self, spec: &Spec, settings: impl Hash, zone: Option<Arc<str>>) -> Described {
@@ -111,6 +115,7 @@ impl Listed {
             entry,
             name: spec.name.clone(),
             zone,
+            affinity: None,
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::grouping::Grouping;
 use super::{Options, Pace};
 use crate::{Common, Spec, SpecError};
 use alloy_component::internal::{Pairs, label, read_label_set};
@@ -28,6 +29,7 @@ pub struct Preparation {
     common: Common,
     pace: Pace,
     zone_labels: ZoneLabels,
+    pub(super) grouping: Grouping,
     rules: Vec<Rules>,
 }
 
@@ -42,6 +44,8 @@ pub struct Prepared {
     pub zone: Option<Arc<str>>,
     /// True if the target has one of [`SETTINGS_OF_VMAGENT`].
     pub(super) has_ignored_setting: bool,
+    /// The number that the targets of its group and zone share.
+    pub(super) affinity: Option<u64>,
 }
 
 impl Preparation {
@@ -57,6 +61,7 @@ impl Preparation {
             common: options.common(name, excluded_labels),
             pace: options.pace(),
             zone_labels: zone_labels.clone(),
+            grouping: Grouping::default(),
             rules: Vec::new(),
         }
     }
@@ -65,6 +70,12 @@ impl Preparation {
     #[must_use]
     pub fn with_rules(self, rules: Vec<Rules>) -> Self {
         Preparation { rules, ..self }
+    }
+
+    /// Keeps the targets of each group on one member.
+    #[must_use]
+    pub fn with_grouping(self, grouping: Grouping) -> Self {
+        Preparation { grouping, ..self }
     }
 
     pub(super) fn excluded_labels(&self) -> &[String] {
@@ -122,13 +133,18 @@ impl Preparation {
             .iter()
             .filter(|(name, _)| !name.starts_with("__meta_"));
         let target = Target::from_pairs(lasting.copied());
+        let pace =
+            Pace::of(&target, self.pace).map_err(|reason| SpecError::new(&target, reason))?;
+        let spec = Spec::new(&target, common)?;
+        let zone = self.zone_labels.zone(|name| label(pairs, name));
         Ok(Prepared {
             has_ignored_setting: SETTINGS_OF_VMAGENT
                 .iter()
                 .any(|name| target.get(name).is_some()),
-            pace: Pace::of(&target, self.pace).map_err(|reason| SpecError::new(&target, reason))?,
-            spec: Spec::new(&target, common)?,
-            zone: self.zone_labels.zone(|name| label(pairs, name)),
+            affinity: self.grouping.affinity(&spec.labels, zone.as_deref()),
+            pace,
+            spec,
+            zone,
         })
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::updates::{Current, lock};
 use super::{RunningTarget, find};
+use crate::Ended;
 use alloy_component::Removal;
 
 /// The longest wait for removed components to stop, and the interval of the checks. A running scrape gets one second.
@@ -68,9 +69,14 @@ impl Scrapers {
 }
 
 impl Continuation {
-    pub(super) fn inherit(&self, key: u64, last_slot_ms: Option<i64>) {
-        lock(&self.0)
+    pub(super) fn inherit(&self, key: u64, ended: &Ended) {
+        let page = ended.reduced_series();
+        let mut current = lock(&self.0);
+        current
             .inherited_slots
-            .extend(last_slot_ms.map(|slot_ms| (key, slot_ms)));
+            .extend(ended.last_slot_ms.map(|slot_ms| (key, slot_ms)));
+        current
+            .inherited_pages
+            .extend(page.map(|page| (key, page.into())));
     }
 }

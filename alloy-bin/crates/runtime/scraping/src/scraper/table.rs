@@ -30,6 +30,10 @@ pub struct TargetChanges {
 #[derive(Default)]
 pub(super) struct Effect {
     pub(super) keys: KeyChanges,
+    /// The affinities of the keys that are added, if the table has ever had one.
+    pub(super) affinities: Vec<(u64, Option<u64>)>,
+    /// The keys that are removed, under the same condition.
+    pub(super) removed: Vec<(u64, Option<u64>)>,
     /// The keys that may have changed, each with true if it counted before.
     pub(super) touched: HashMap<u64, bool>,
 }
@@ -41,6 +45,7 @@ pub(super) struct Table {
     shadowed: HashMap<u64, Vec<Entry>>,
     /// The identity and the key of each entry.
     identities: BTreeSet<(u64, u64)>,
+    has_had_affinities: bool,
 }
 
 impl Table {
@@ -75,24 +80,32 @@ impl Table {
             entry,
             name,
             zone,
+            affinity,
         } in changes.added
         {
-            descriptions.insert((key, entry.identity), (name, zone));
+            self.has_had_affinities |= affinity.is_some();
+            descriptions.insert((key, entry.identity), (name, zone, affinity));
             let listed = entry.listed.clone();
             self.replace(key, listed.job_name(), Some(entry), &mut effect);
         }
         for key in effect.touched.keys() {
             let Some(entry) = self.entry(*key) else {
                 effect.keys.remove(*key);
+                effect
+                    .removed
+                    .extend(self.has_had_affinities.then_some((*key, None)));
                 continue;
             };
-            let (name, zone) = descriptions
+            let (name, zone, affinity) = descriptions
                 .remove(&(*key, entry.identity))
                 .unwrap_or_else(|| {
                     let described = Listed::describe(entry.listed.clone());
-                    (described.name, described.zone)
+                    (described.name, described.zone, described.affinity)
                 });
             effect.keys.add(*key, name, zone);
+            effect
+                .affinities
+                .extend(self.has_had_affinities.then_some((*key, affinity)));
         }
         for key in changes.reconfigured {
             self.touch(key, &mut effect);

@@ -46,7 +46,7 @@ impl TakenSlots {
         }
         for slot in &slots {
             if let Some(copies) = &self.copies {
-                copies.note(slot.spec.key, slot.series);
+                copies.note(slot);
             }
             if let Some(attempt) = fallback::attempt(slot.failures)
                 && !slot.is_refused

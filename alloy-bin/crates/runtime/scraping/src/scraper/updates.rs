@@ -4,9 +4,12 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
+
 use super::listed::{Listed, Planned};
 use super::table::{Effect, Table, TargetChanges};
 use super::{Plan, Scraper};
+use crate::reducer::Reducer;
 use alloy_component::{Fanout, SharedTarget};
 use alloy_formats::telemetry::SampleBatch;
 
@@ -20,6 +23,9 @@ pub(super) struct Current {
     pub(super) touched: HashMap<u64, bool>,
     /// The last slots that a removed component has taken of these targets, until they start here.
     pub(super) inherited_slots: HashMap<u64, i64>,
+    /// Their last pages, if that component had a reducer.
+    pub(super) inherited_pages: HashMap<u64, Bytes>,
+    pub(super) reducer: Option<Arc<dyn Reducer>>,
 }
 
 impl Default for Current {
@@ -30,6 +36,8 @@ impl Default for Current {
             fallback: None,
             touched: HashMap::new(),
             inherited_slots: HashMap::new(),
+            inherited_pages: HashMap::new(),
+            reducer: None,
         }
     }
 }
@@ -42,6 +50,11 @@ impl Current {
 
 pub(super) fn lock(current: &Mutex<Current>) -> MutexGuard<'_, Current> {
     current.lock().expect("no code panics while holding it")
+}
+
+pub(super) fn is_same(one: &Option<Arc<dyn Reducer>>, other: &Option<Arc<dyn Reducer>>) -> bool {
+    let address = |reducer: &Arc<dyn Reducer>| Arc::as_ptr(reducer).addr();
+    one.as_ref().map(address) == other.as_ref().map(address)
 }
 
 impl Scraper {
@@ -87,7 +100,12 @@ impl Scraper {
         }
         current.receivers = receivers;
         current.fallback = fallback;
-        let Effect { keys, touched } = current.table.apply(changes);
+        let Effect {
+            keys,
+            affinities,
+            removed,
+            touched,
+        } = current.table.apply(changes);
         let mut added = Vec::new();
         for (key, was_listed) in &touched {
             current.touched.entry(*key).or_insert(*was_listed);
@@ -109,9 +127,32 @@ impl Scraper {
         if let Some(copies) = &self.copies {
             copies.note_changed(touched.into_keys());
         }
+        if !affinities.is_empty() {
+            self.shard.set_affinities(&affinities);
+        }
         self.shard.update_keys(keys);
+        if !removed.is_empty() {
+            self.shard.set_affinities(&removed);
+        }
         self.replanned.notify_one();
         self.metrics.sync(begin.elapsed());
+    }
+
+    /// Sets the rules for sums and budgets. If they have changed, all targets start again with their state.
+    #[doc(hidden)]
+    pub fn set_reducer(&self, reducer: Option<Arc<dyn Reducer>>) {
+        let mut current = self.current();
+        if is_same(&current.reducer, &reducer) {
+            return;
+        }
+        self.shard
+            .keep_affinities(reducer.as_ref().is_some_and(|reducer| reducer.has_budget()));
+        current.reducer = reducer;
+        let Current { table, touched, .. } = &mut *current;
+        for key in table.keys() {
+            touched.entry(key).or_insert_with(|| table.contains(key));
+        }
+        self.replanned.notify_one();
     }
 
     /// Returns a target as its job has got it.

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::target_scraper::{TargetScraper, reading};
 use crate::known_series::KnownSeries;
+use crate::reducer::{StateDetail, TargetReducer};
 use crate::shared_target::SharedTarget;
 use alloy_formats::telemetry::SampleBatch;
 
@@ -34,7 +35,13 @@ pub enum Series {
 }
 
 /// The series of a run that has ended.
-pub struct Left(pub(super) KnownSeries);
+pub struct Left {
+    pub(super) series: KnownSeries,
+    /// The state of the run's reducer.
+    pub(super) state: Option<Vec<u8>>,
+    /// The reducer lives until the next one has started, so that no sum lacks the target meanwhile.
+    pub(super) reducer: Option<Box<dyn TargetReducer>>,
+}
 
 impl std::fmt::Debug for Left {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -59,15 +66,40 @@ impl Ended {
     /// The series of the last slot, for the next owner. `None`: the page is too long to be handed
     /// over.
     pub fn series(&self) -> Option<Vec<u8>> {
-        self.scraper.series.hand_over(SERIES_BYTES_MAX)
+        self.hand_over(SERIES_BYTES_MAX)
     }
 
     /// Does the same as [`Ended::series`] for a page that is too long for a key's state, and moves as an attachment.
     pub(crate) fn long_series(&self) -> Option<Vec<u8>> {
         // Two bytes tell the format.
-        self.scraper
-            .series
-            .hand_over(alloy_ownership::ATTACHMENT_BYTES_MAX - 2)
+        self.hand_over(alloy_ownership::ATTACHMENT_BYTES_MAX - 2)
+    }
+
+    /// Returns the series of the last slot for another component of this agent, if they have the state of a reducer.
+    pub(crate) fn reduced_series(&self) -> Option<Vec<u8>> {
+        self.scraper.reducer.as_ref()?;
+        self.hand_over(usize::MAX)
+    }
+
+    fn hand_over(&self, bytes_max: usize) -> Option<Vec<u8>> {
+        let TargetScraper {
+            series,
+            reducer,
+            shared,
+            ..
+        } = &self.scraper;
+        let Some(reducer) = reducer else {
+            return series.hand_over(bytes_max);
+        };
+        // IMPORTANT: if another member has scraped the target, the next owner would add its increases a second time.
+        let was_replaced = shared.as_deref().is_some_and(SharedTarget::was_replaced);
+        let detail = if self.may_end_series() && !was_replaced {
+            StateDetail::Values
+        } else {
+            StateDetail::Series
+        };
+        let page = series.copy_with_state(&reducer.state(detail), usize::MAX)?;
+        (page.len() < bytes_max).then_some(page)
     }
 
     /// Creates staleness markers for all series of a target that is removed permanently.
@@ -99,9 +131,18 @@ impl Ended {
         scraper
             .series
             .retire(reading(&scraper.spec, &scraper.settings, ended_ms));
-        let series = last_slot_ms.map_or(Series::Unknown, |_| {
-            Series::Left(Box::new(Left(scraper.series)))
-        });
+        let series = if last_slot_ms.is_some() || scraper.reducer.is_some() {
+            Series::Left(Box::new(Left {
+                series: scraper.series,
+                state: scraper
+                    .reducer
+                    .as_ref()
+                    .map(|reducer| reducer.state(StateDetail::Values)),
+                reducer: scraper.reducer,
+            }))
+        } else {
+            Series::Unknown
+        };
         Before {
             done_ms: last_slot_ms,
             series,
@@ -111,9 +152,12 @@ impl Ended {
     /// Converts the state for a target with the same labels and another key. It has other slots, and takes those after
     /// the end of this run.
     pub(crate) fn for_successor(self) -> Before {
-        Before {
-            done_ms: Some(self.ended_ms),
-            ..self.into_before()
+        let done_ms = Some(self.ended_ms);
+        let mut series = self.into_before().series;
+        if let Series::Left(left) = &mut series {
+            // The successor may belong to another member, and never start here.
+            left.reducer = None;
         }
+        Before { done_ms, series }
     }
 }

@@ -1,35 +1,67 @@
-//! One scrape whose page is given instead of fetched, for `alloy test`.
+//! Scrapes whose pages are given instead of fetched, for `alloy test`.
 
 use std::sync::Arc;
 
 use anyhow::{bail, ensure};
 
-use super::target_scraper::{TargetScraper, reading};
+use super::target_scraper::TargetScraper;
 use crate::body::Body;
 use crate::fetch::{Fetcher, TooLarge};
+use crate::known_series::KnownSeries;
 use crate::page::{Counts, Found, Reading};
+use crate::reducer::{Arrival, Reducer, StateDetail};
 use crate::{Settings, Spec};
 use alloy_formats::telemetry::SampleBatch;
 use alloy_formats::{Format, TextFormat};
 use alloy_http::{HttpClient, HttpClientOptions};
 
-/// Returns the samples of the first scrape of a target that answers with `page`, and the reason if the target is down.
-/// The page is OpenMetrics if it ends with `# EOF`. The scrape takes no time and sends no request.
+/// One run of a target whose pages are given. Its scrapes take no time and send no request.
 #[doc(hidden)]
-pub fn scrape_given_page(
-    spec: Spec,
-    settings: Settings,
-    page: &str,
-    time_ms: i64,
-) -> (SampleBatch, Option<String>) {
-    let mut scraper = TargetScraper::new(
-        Arc::new(spec),
-        Arc::new(settings),
-        Fetcher::new(HttpClient::new(&HttpClientOptions::default())),
-        Arc::default(),
-    );
+pub struct GivenTarget(TargetScraper);
+
+impl GivenTarget {
+    /// Begins a run. `handed` is the result of [`GivenTarget::hand_over`] of the last one.
+    pub fn start(
+        spec: Spec,
+        settings: Settings,
+        reducer: Option<&dyn Reducer>,
+        handed: Option<&[u8]>,
+        arrival: Arrival,
+    ) -> Self {
+        let mut scraper = TargetScraper::new(
+            Arc::new(spec),
+            Arc::new(settings),
+            Fetcher::new(HttpClient::new(&HttpClientOptions::default())),
+            Arc::default(),
+        );
+        scraper.series = handed.map(KnownSeries::inherit).unwrap_or_default();
+        if let Some(reducer) = reducer {
+            scraper.start_reducer(reducer, None, arrival);
+        }
+        GivenTarget(scraper)
+    }
+
+    /// Returns the samples of the target if it answers with `page`, and the reason if it is down. The page is OpenMetrics if it
+    /// ends with `# EOF`.
+    pub fn scrape(&mut self, page: &str, time_ms: i64) -> (SampleBatch, Option<String>) {
+        scrape(&mut self.0, page, time_ms)
+    }
+
+    /// Returns the staleness markers of all series.
+    pub fn farewell(mut self, time_ms: i64) -> SampleBatch {
+        self.0.farewell(time_ms)
+    }
+
+    /// Returns the last page with the state of the reducer, if there is one.
+    pub fn hand_over(&self) -> Option<Vec<u8>> {
+        let state = self.0.reducer.as_ref()?.state(StateDetail::Values);
+        self.0.series.copy_with_state(&state, usize::MAX)
+    }
+}
+
+fn scrape(scraper: &mut TargetScraper, page: &str, time_ms: i64) -> (SampleBatch, Option<String>) {
     let mut counts = Counts::default();
-    let read = read(&mut scraper, page, time_ms, &mut counts);
+    let read = read(scraper, page, time_ms, &mut counts);
     scraper.note_left_out(counts);
     let error = read.as_ref().err().map(|error| format!("{error:#}"));
     let own = match &read {
@@ -59,8 +91,10 @@ fn read(
     };
     let reading = Reading {
         format: Format::Text(format),
-        ..reading(&scraper.spec, &scraper.settings, time_ms)
+        ..scraper.page_reading(time_ms)
     };
     let mut body = Body::plain(page.as_bytes());
-    scraper.series.read(&mut body, reading, counts)
+    let found = scraper.series.read(&mut body, reading, counts)?;
+    scraper.check_room(&found)?;
+    Ok(found)
 }

@@ -29,6 +29,7 @@ pub fn live(
         receivers,
         metrics,
         keeper: None,
+        reducer: None,
         stop: stop.child_token(),
     };
     live_as(setup, before, taken)

@@ -2,22 +2,30 @@
 
 use std::sync::Arc;
 
-use super::{Fetcher, SampleBatch, Settings, Spec, TargetScraper, now_ms};
+use super::{Fetcher, Reducer, Settings, Spec, TargetScraper, now_ms};
 use crate::page::Counts;
 use alloy_component::Account;
+use alloy_ownership::internal::Previewed;
 
-/// Scrapes the target once, and returns the samples that its component would pass on.
+/// Scrapes the target once, and returns its samples before and after the sums of its component.
 pub(crate) async fn preview(
     spec: Arc<Spec>,
     settings: Arc<Settings>,
     fetcher: Fetcher,
-) -> Result<SampleBatch, String> {
+    reducer: Option<Arc<dyn Reducer>>,
+) -> Result<Previewed, String> {
     let mut scraper = TargetScraper::new(spec, settings, fetcher, Arc::default());
+    let reducer = reducer.filter(|reducer| reducer.has_sums());
+    if let Some(reducer) = &reducer {
+        scraper.read_types_for(&**reducer);
+    }
     let (time_ms, mut counts) = (now_ms(), Counts::default());
     // Anything that this scrape leaves out is no loss of a component.
     let scraped = Account::default()
         .scope(Box::pin(scraper.page(time_ms, &mut counts)))
         .await;
     let page = scraped.map_err(|error| format!("{error:#}"))?;
-    Ok(scraper.batch(Some(page.found), time_ms, counts, [0.0; 3]).0)
+    let (scraped, _) = scraper.batch(Some(page.found), time_ms, counts, [0.0; 3]);
+    let summed = reducer.map(|reducer| reducer.preview(&scraped, &scraper.own_fingerprints()));
+    Ok((scraped, summed))
 }

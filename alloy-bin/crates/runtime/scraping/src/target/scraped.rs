@@ -8,6 +8,7 @@ use super::{Cost, Target, Targets};
 use crate::fetch::TooLarge;
 use crate::known_series::KnownSeries;
 use crate::page::{Counts, Found};
+use crate::reducer::TargetReducer;
 use crate::schedule::Clocks;
 use crate::settings::Settings;
 use crate::slots::Stamp;
@@ -35,6 +36,7 @@ pub(crate) struct TakenSlot<'a> {
     pub(crate) spec: &'a Spec,
     pub(crate) settings: &'a Settings,
     pub(crate) series: &'a KnownSeries,
+    pub(crate) reducer: Option<&'a dyn TargetReducer>,
     /// The time that counts as the target's last slot.
     pub(crate) slot_ms: i64,
     pub(crate) outcome: Outcome,
@@ -213,6 +215,7 @@ impl Scraped {
             spec: &target.scraper.spec,
             settings: &target.scraper.settings,
             series: &target.scraper.series,
+            reducer: target.scraper.reducer.as_deref(),
             slot_ms: stamp.done_ms,
             outcome: std::mem::take(&mut self.outcome),
             is_refused: self.is_refused,

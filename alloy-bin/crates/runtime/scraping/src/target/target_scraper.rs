@@ -10,6 +10,7 @@ use crate::fetch::{Fetched, Fetcher, in_time};
 use crate::known_series::KnownSeries;
 use crate::metrics::ScrapeMetrics;
 use crate::page::{Counts, Found, Reading};
+use crate::reducer::{Arrival, Reducer, ScrapeResult, Start, TargetReducer};
 use crate::schedule::now_ms;
 use crate::settings::Settings;
 use crate::shared_target::SharedTarget;
@@ -54,6 +55,10 @@ pub(super) struct TargetScraper {
     pub(super) series: KnownSeries,
     /// Set if the members of a cluster share the target.
     pub(super) shared: Option<Box<SharedTarget>>,
+    /// Set if the component has sums or budgets.
+    pub(super) reducer: Option<Box<dyn TargetReducer>>,
+    /// True if the reducer needs the types of metrics.
+    needs_types: bool,
     failing: bool,
     /// One bit for each of the last scrapes, which is set if it failed and the one before did not.
     new_failures: u16,
@@ -82,9 +87,42 @@ impl TargetScraper {
             metrics,
             series: KnownSeries::default(),
             shared: None,
+            reducer: None,
+            needs_types: false,
             failing: false,
             new_failures: 0,
         }
+    }
+
+    /// Passes all further batches through a reducer. `state` is that of the last run, unless it is in the inherited page.
+    pub(super) fn start_reducer(
+        &mut self,
+        reducer: &dyn Reducer,
+        state: Option<Vec<u8>>,
+        arrival: Arrival,
+    ) {
+        let reading = reading(&self.spec, &self.settings, now_ms());
+        let (series, handed) = self.series.last_page(reading);
+        self.reducer = Some(reducer.start(Start {
+            key: self.spec.key,
+            labels: &self.spec.labels,
+            own: self.own_fingerprints(),
+            keeps_metadata: self.settings.policy.metadata,
+            series,
+            state: state.or(handed),
+            arrival,
+        }));
+        self.read_types_for(reducer);
+    }
+
+    /// Makes the batches have the metadata of their pages, if the reducer needs it.
+    pub(super) fn read_types_for(&mut self, reducer: &dyn Reducer) {
+        self.needs_types = reducer.has_sums();
+    }
+
+    pub(super) fn own_fingerprints(&self) -> Vec<u64> {
+        let reading = reading(&self.spec, &self.settings, 0);
+        reading.fingerprints_of(reading.own)
     }
 
     /// Returns true if the last scrape that was written has failed.
@@ -143,7 +181,7 @@ impl TargetScraper {
         time_ms: i64,
         counts: &mut Counts,
     ) -> anyhow::Result<(Found, usize)> {
-        let reading = reading(&self.spec, &self.settings, time_ms);
+        let reading = self.page_reading(time_ms);
         let content_type = fetched.content_type.as_deref();
         let format = Format::from_content_type(content_type, self.settings.fallback);
         let format = format.or_else(|error| {
@@ -155,8 +193,27 @@ impl TargetScraper {
         let found = self
             .series
             .read(page, Reading { format, ..reading }, counts)?;
-        self.series.check_room(&found, StatePool::shared())?;
+        self.check_room(&found)?;
         Ok((found, page.page_bytes))
+    }
+
+    /// Refuses a page with more series than the last one, if there is no memory for them.
+    pub(super) fn check_room(&self, found: &Found) -> anyhow::Result<()> {
+        self.series.check_room(found, StatePool::shared())?;
+        match (
+            &self.reducer,
+            found.samples.checked_sub(self.series.lines()),
+        ) {
+            (Some(reducer), Some(added @ 1..)) => reducer.check_room(added),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the parameters for reading a page that this target has answered with.
+    pub(super) fn page_reading(&self, time_ms: i64) -> Reading<'_> {
+        let mut reading = reading(&self.spec, &self.settings, time_ms);
+        reading.policy.metadata |= self.needs_types;
+        reading
     }
 
     /// Compares the page with the last one. Returns a batch with its samples, the markers and the agent's own series, and
@@ -169,6 +226,7 @@ impl TargetScraper {
         [duration_s, up, body_bytes]: [f64; 3],
     ) -> (SampleBatch, usize) {
         let reading = reading(&self.spec, &self.settings, time_ms);
+        let has_failed = page.is_none();
         let followed = self.series.follow(page, reading);
         let samples = followed.samples;
         // The order is that of `Settings::own_series`.
@@ -182,10 +240,30 @@ impl TargetScraper {
             self.settings.policy.sample_limit as f64,
             self.settings.limits.timeout.as_secs_f64(),
         ];
-        let mut batch = followed.into_batch(&own, reading);
+        let batch = followed.into_batch(&own, reading);
+        (
+            self.finish(
+                batch,
+                ScrapeResult {
+                    time_ms,
+                    has_failed,
+                },
+            ),
+            samples,
+        )
+    }
+
+    /// Passes a batch through the reducer, and gives it the target's lane.
+    fn finish(&mut self, mut batch: SampleBatch, result: ScrapeResult) -> SampleBatch {
+        if let Some(reducer) = &mut self.reducer {
+            batch = reducer.reduce(&batch, result);
+            if result.has_failed && self.shared.as_deref().is_some_and(SharedTarget::is_cut_off) {
+                reducer.forget_values();
+            }
+        }
         batch.set_lane(self.lane());
         batch.set_source(self.spec.key);
-        (batch, samples)
+        batch
     }
 
     /// Returns the lane of the target's batches. A shared lane keeps its order when the target moves.
@@ -200,12 +278,16 @@ impl TargetScraper {
 
     /// Creates staleness markers for all series that the target had.
     pub(super) fn farewell(&mut self, at_ms: i64) -> SampleBatch {
-        let mut batch = self
+        let batch = self
             .series
             .end_all(reading(&self.spec, &self.settings, at_ms));
-        batch.set_lane(self.lane());
-        batch.set_source(self.spec.key);
-        batch
+        self.finish(
+            batch,
+            ScrapeResult {
+                time_ms: at_ms,
+                has_failed: false,
+            },
+        )
     }
 
     /// Counts the failure, and logs only when a target begins to fail and when it can be scraped
@@ -267,14 +349,19 @@ pub async fn can_scrape(spec: Arc<Spec>, settings: Arc<Settings>, fetcher: Fetch
 
 /// Creates the staleness markers of a shared target that has ended together with its owner. `copy` has its series.
 pub(crate) fn markers_of_copy(
-    spec: &Spec,
-    settings: &Settings,
+    spec: Arc<Spec>,
+    (settings, fetcher): (Arc<Settings>, Fetcher),
+    reducer: Option<&dyn Reducer>,
     copy: &[u8],
     at_ms: i64,
 ) -> SampleBatch {
-    let mut batch = KnownSeries::inherit(copy).end_all(reading(spec, settings, at_ms));
-    batch.set_lane(shared_lane(spec.labels.lane()));
-    batch.set_source(spec.key);
+    let mut scraper = TargetScraper::new(spec, settings, fetcher, Arc::default());
+    scraper.series = KnownSeries::inherit(copy);
+    if let Some(reducer) = reducer {
+        scraper.start_reducer(reducer, None, Arrival::Orphaned);
+    }
+    let mut batch = scraper.farewell(at_ms);
+    batch.set_lane(shared_lane(batch.lane()));
     batch
 }
 

@@ -8,7 +8,7 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::super::routes::State;
-use super::super::series::largest;
+use super::super::series::{Largest, Question, largest};
 use super::page::framed;
 
 /// The query of the page.
@@ -16,24 +16,62 @@ use super::page::framed;
 pub(super) struct Which {
     #[serde(default)]
     search: String,
+    /// The labels that a rule might sum away, with commas between them.
+    without: Option<String>,
 }
 
 pub(super) async fn page(
     Extract(state): Extract<Arc<State>>,
-    Query(Which { search }): Query<Which>,
+    Query(Which { search, without }): Query<Which>,
 ) -> Response {
-    let found = largest(&state, &search).await;
+    let without = without.unwrap_or_else(|| "instance, pod".to_owned());
+    let names = without.split([',', ' ']).filter(|name| !name.is_empty());
+    let question = Question {
+        search: search.clone(),
+        without: names.map(str::to_owned).collect(),
+    };
+    let found = largest(&state, &question).await;
     let body = html! {
         p {
             (found.series) " series in the " (found.counted) " largest of " (found.matching) " targets"
             @if !search.is_empty() { " with " span .mono { (search) } } "."
+            @if let Some(sent) = found.series_sent { " With the blocks " code { "aggregate" } ", they send " (sent) "." }
+            " A sum without " span .mono { (without) } " would leave " (found.series_without) "."
         }
         p .faint { "This member has scraped them once for this page, in the last minute. Rules in later components are not applied." }
+        form method="get" {
+            input type="hidden" name="search" value=(search);
+            label { "Sum without " input type="search" name="without" value=(without); }
+            " " button type="submit" { "Count" }
+        }
         @for error in &found.errors { p .bad .text { (error) } }
-        (table("Metric", "Series", &found.metrics))
+        (metrics(&found))
         (table("Label", "Values", &found.labels))
     };
     framed(&state, "/targets", "Largest metrics and labels", &body)
+}
+
+fn metrics(found: &Largest) -> Markup {
+    let has_sums = found.series_sent.is_some();
+    html! {
+        h2 { "Metrics" }
+        div .scroll tabindex="0" role="region" aria-label="Metrics" {
+            table {
+                thead { tr {
+                    th scope="col" { "Metric" }
+                    th scope="col" .number { "Series" }
+                    th scope="col" .number { "Without these labels" }
+                    @if has_sums { th scope="col" .number { "Sent" } }
+                } }
+                tbody { @for metric in &found.metrics { tr {
+                    td .name .mono { (metric.name) }
+                    td .number { (metric.series) }
+                    td .number { (metric.without) }
+                    @if has_sums { td .number { (metric.sent) } }
+                } } }
+            }
+        }
+    }
 }
 
 fn table(name: &str, counted: &str, rows: &[(String, usize)]) -> Markup {

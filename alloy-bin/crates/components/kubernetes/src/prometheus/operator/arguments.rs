@@ -25,6 +25,7 @@ pub struct Arguments<M> {
     pub(super) role: Role,
     pub(super) allows_files: bool,
     pub(super) clustering: Clustering,
+    pub(super) sums: alloy_sums::internal::Arguments,
     pub(super) rules: Rules,
     defaults: Defaults,
     kind: PhantomData<fn() -> M>,
@@ -57,6 +58,8 @@ impl<M: Monitors> Decode for Arguments<M> {
             allows_files = body.optional("allow_arbitrary_file_access", false);
         }
         let selector: Option<Selector> = body.block("selector");
+        let defaults = body.block_or_empty("scrape", Defaults::decode);
+        let (clustering, sums) = alloy_sums::internal::Arguments::read(body, defaults.interval);
         Arguments {
             access: body.block("client").unwrap_or_default(),
             forward_to: body.required("forward_to"),
@@ -67,9 +70,10 @@ impl<M: Monitors> Decode for Arguments<M> {
             sync_timeout: body.optional("informer_sync_timeout", Duration::from_secs(60)),
             role,
             allows_files,
-            clustering: body.block("clustering").unwrap_or_default(),
+            clustering,
+            sums,
             rules: Rules::read(body, "rule"),
-            defaults: body.block_or_empty("scrape", Defaults::decode),
+            defaults,
             kind: PhantomData,
         }
     }

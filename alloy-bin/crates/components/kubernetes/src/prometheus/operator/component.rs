@@ -20,6 +20,7 @@ use alloy_component::{
 use alloy_formats::telemetry::{Page, write_metrics};
 use alloy_kube_client::Api;
 use alloy_scraping::scraper::Scraper;
+use alloy_sums::internal::Reduction;
 
 /// The time during which changes are collected before they are processed together.
 const COLLECT: Duration = Duration::from_millis(500);
@@ -39,6 +40,7 @@ const NO_TARGETS: Fault = Fault::notice(
 pub struct Operator<M: Monitors> {
     id: Arc<str>,
     scraper: Scraper,
+    reduction: Reduction,
     health: Health,
     arguments: Current<Arguments<M>>,
     updated: Notify,
@@ -59,6 +61,7 @@ impl<M: Monitors> Component for Operator<M> {
         context.health.discovering();
         Ok(Operator {
             scraper: Scraper::new(&context, arguments.clustering.sharing)?,
+            reduction: Reduction::new(&context),
             id: context.id,
             health: context.health,
             arguments: Current::new(arguments),
@@ -70,7 +73,10 @@ impl<M: Monitors> Component for Operator<M> {
     }
 
     async fn run(&self, stop: CancellationToken) {
-        tokio::join!(self.scraper.run(stop.clone()), self.find(stop));
+        let scraping = self
+            .reduction
+            .run(stop.clone(), |stop| self.scraper.run(stop));
+        tokio::join!(scraping, self.find(stop));
     }
 
     fn update(&self, arguments: Arguments<M>) -> anyhow::Result<()> {
@@ -87,6 +93,7 @@ impl<M: Monitors> Component for Operator<M> {
 
     fn collect(&self, page: &mut Page) {
         self.scraper.collect(page);
+        self.reduction.collect(page);
         write_metrics! { page,
             /// Monitors that are selected.
             gauge("alloy_operator_monitors") = self.monitors,
@@ -104,6 +111,10 @@ impl<M: Monitors> Operator<M> {
             match State::new(arguments, &mut state) {
                 Ok(new) => {
                     let state = state.insert(new);
+                    let reducer = self
+                        .reduction
+                        .configure(&state.arguments.sums, &state.receivers);
+                    self.scraper.set_reducer(reducer);
                     tokio::select! {
                         () = stop.cancelled() => return,
                         () = self.updated.notified() => {}

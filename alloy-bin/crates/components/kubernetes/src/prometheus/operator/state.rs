@@ -29,7 +29,7 @@ pub(super) struct State<M: Monitors> {
     pub(super) shown: BTreeSet<String>,
     /// The jobs without targets as they were last reported, the newest first.
     pub(super) shown_empty: Vec<String>,
-    receivers: Fanout<SampleBatch>,
+    pub(super) receivers: Fanout<SampleBatch>,
     /// The stores of monitors by namespace. An empty name means all namespaces.
     stores: BTreeMap<String, Arc<Store<Monitor<M>>>>,
     /// The jobs of each monitor.
@@ -211,10 +211,15 @@ impl<M: Monitors> State<M> {
             self.matching.set_jobs(jobs, &self.places, is_unknown);
         }
         let Arguments {
-            rules, clustering, ..
+            rules,
+            clustering,
+            sums,
+            ..
         } = &*self.arguments;
-        let preparation =
-            |job: &Job| job.preparation(rules, &clustering.excluded_labels, scraper.zone_labels());
+        let preparation = |job: &Job| {
+            job.preparation(rules, &clustering.excluded_labels, scraper.zone_labels())
+                .with_grouping(sums.grouping())
+        };
         let Some(changes) = self
             .matching
             .take_changes(preparation, rules, &self.receivers)

@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 use super::{Member, message};
+use crate::reducer::Arrival;
 use crate::scraper::listed::Listed;
 use alloy_formats::SharedValues;
 use alloy_ownership::{Keeper, Recipient, Relay};
@@ -65,9 +66,15 @@ impl Held {
     }
 
     /// Removes a copy, and returns its series if there was room for them.
-    pub(super) fn take(&self, key: u64) -> Option<Bytes> {
+    pub(super) fn take(&self, key: u64) -> Option<(Bytes, Arrival)> {
         let copy = self.state().copies.remove(&key)?;
-        Some(copy.series.bytes.clone()).filter(|series| !series.is_empty())
+        let arrival = if copy.owner.is_in(&self.relay.route()) {
+            Arrival::Doubtful
+        } else {
+            Arrival::Orphaned
+        };
+        let series = &copy.series.bytes;
+        (!series.is_empty()).then(|| (series.clone(), arrival))
     }
 
     /// Makes the next check look at the copies of these keys.

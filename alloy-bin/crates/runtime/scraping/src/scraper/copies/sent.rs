@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::Member;
 use crate::known_series::KnownSeries;
+use crate::reducer::{StateDetail, TargetReducer};
 
 /// The largest copy. A series takes 2 to 12 bytes.
 const COPY_BYTES_MAX: usize = 1 << 20;
@@ -38,8 +39,14 @@ struct LastCopy {
 
 impl Sent {
     /// Makes a copy of a target's series, if its successor needs one.
-    pub(super) fn note(&self, key: u64, to: Member, series: &KnownSeries, now: Instant) {
-        let revision = series.revision();
+    pub(super) fn note(
+        &self,
+        key: u64,
+        to: Member,
+        (series, reducer): (&KnownSeries, Option<&dyn TargetReducer>),
+        now: Instant,
+    ) {
+        let revision = series.revision() ^ reducer.map_or(0, TargetReducer::revision);
         let changed_pause = PAUSE_PER_SERIES.saturating_mul(series.lines() as u32);
         let is_current = |last: &LastCopy| {
             let age = now.saturating_duration_since(last.at);
@@ -50,7 +57,13 @@ impl Sent {
         if self.state().last.get(&key).is_some_and(is_current) {
             return;
         }
-        let copy = series.copy(COPY_BYTES_MAX).into();
+        let copy = match reducer.map(|reducer| reducer.state(StateDetail::Series)) {
+            // Without the state, the successor would end series that were never sent.
+            Some(state) => series
+                .copy_with_state(&state, COPY_BYTES_MAX)
+                .unwrap_or_default(),
+            None => series.copy(COPY_BYTES_MAX),
+        };
         // The copy below replaces the withdrawal if the successor is the same.
         self.withdraw(key);
         let mut state = self.state();
@@ -58,7 +71,7 @@ impl Sent {
             .unsent
             .entry(to.clone())
             .or_default()
-            .insert(key, copy);
+            .insert(key, copy.into());
         state.last.insert(
             key,
             LastCopy {
@@ -111,7 +124,7 @@ mod tests {
             sent.note(
                 1,
                 Member { name, incarnation },
-                &series,
+                (&series, None),
                 start + Duration::from_secs(seconds),
             );
             let unsent = sent.take_unsent().into_iter();

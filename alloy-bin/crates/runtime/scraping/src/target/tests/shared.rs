@@ -53,6 +53,7 @@ fn begin_after(
         receivers: Fanout::new(vec![receiver]),
         metrics: world.metrics.clone(),
         keeper: Some(shard.keeper()),
+        reducer: None,
         stop: stop.child_token(),
     };
     let living = live_as(setup, before, |_, _| {});

@@ -103,6 +103,7 @@ impl Site {
             receivers: Fanout::new(vec![self.calls.clone()]),
             metrics: Arc::default(),
             keeper: None,
+            reducer: None,
             stop: self.stop.child_token(),
         }
     }

@@ -1,0 +1,195 @@
+//! [`Engine`]: the sums, the budgets and the targets of one component. It stays when the arguments change.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::Notify;
+
+use crate::state::State;
+use crate::state_file::States;
+use crate::target::{Shared, Target};
+use crate::written::Written;
+use alloy_formats::telemetry::{AHEAD_MS_MAX, Labels, Page, write_metrics};
+use alloy_scraping::internal::StateDetail;
+use alloy_system::internal::StateShare;
+
+/// The state of a component.
+pub(crate) struct Engine {
+    /// The value of the label `summed_by`.
+    pub(crate) part: String,
+    /// Notified when targets have moved, so that the parts of gauges add up again without waiting for the interval.
+    pub(crate) moved: Notify,
+    locked: Mutex<Locked>,
+}
+
+/// The part of an [`Engine`] that changes.
+#[derive(Default)]
+pub(crate) struct Locked {
+    pub(crate) shared: Shared,
+    /// The running targets, by their keys.
+    pub(crate) targets: HashMap<u64, Target>,
+    /// The states from before a restart, until their targets start.
+    pub(crate) saved: States,
+    /// The gauges of members that are gone, by the names of their parts. They wait for their markers.
+    pub(crate) orphans: BTreeMap<String, BTreeSet<Labels>>,
+    /// The number of the last run that has started.
+    pub(crate) last_run: u64,
+    /// True if the component stops. The targets then stay, so that their states can be saved.
+    pub(crate) is_stopping: bool,
+    /// The memory of the targets.
+    pub(crate) target_bytes: usize,
+    memory: StateShare,
+    /// The time of the newest sample of any sum.
+    written_ms: i64,
+}
+
+impl Engine {
+    pub(crate) fn new(part: String, saved: States) -> Self {
+        let locked = Locked {
+            saved,
+            ..Locked::default()
+        };
+        Engine {
+            part,
+            moved: Notify::new(),
+            locked: Mutex::new(locked),
+        }
+    }
+
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Locked> {
+        self.locked.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the samples of all sums, and then the markers of other members' parts.
+    pub(crate) fn write(&self, now_ms: i64) -> Vec<Written> {
+        let mut locked = self.lock();
+        // The times keep their order if the clock is set back, as far as receivers take them.
+        let is_followed = locked.written_ms - now_ms < AHEAD_MS_MAX / 2;
+        let first_ms = if is_followed {
+            locked.written_ms + 1
+        } else {
+            now_ms - 1
+        };
+        let times_ms = first_ms..now_ms.max(first_ms + 1);
+        locked.written_ms = times_ms.end + 1;
+        let Locked {
+            shared,
+            targets,
+            orphans,
+            ..
+        } = &mut *locked;
+        for group in targets.values().flat_map(Target::groups) {
+            group.add_last_values(&mut shared.sums);
+        }
+        let waiting = targets.values().filter(|target| target.is_waiting);
+        let waiting_run = waiting.map(|target| target.run).min().unwrap_or(u64::MAX);
+        let mut all = vec![Written::new(&self.part, times_ms.clone())];
+        shared
+            .sums
+            .write(waiting_run, &mut shared.budgets, &mut all[0]);
+        shared.budgets.remove_unused(now_ms);
+        for (part, sums) in std::mem::take(orphans) {
+            let mut written = Written::new(&part, times_ms.clone());
+            sums.iter().for_each(|labels| written.add_marker(labels));
+            all.push(written);
+        }
+        locked.count_memory();
+        all
+    }
+
+    /// Ends all targets, so that the next write ends all sums.
+    pub(crate) fn end_targets(&self) {
+        let mut locked = self.lock();
+        for target in std::mem::take(&mut locked.targets).into_values() {
+            locked.end(target);
+        }
+    }
+
+    /// Returns the states for the file.
+    pub(crate) fn states(&self, detail: StateDetail, now_ms: i64) -> States {
+        let locked = self.lock();
+        let mut states = States::new();
+        // These targets may have run on another member meanwhile.
+        for (key, saved) in &locked.saved {
+            let mut state = State::decode(saved).unwrap_or_default();
+            state.forget_values();
+            states.insert(*key, state.encode());
+        }
+        for (key, target) in &locked.targets {
+            states.insert(*key, self.state(target, &locked.shared, detail, now_ms));
+        }
+        states
+    }
+
+    /// Returns the state of a target in its encoded form.
+    pub(crate) fn state(
+        &self,
+        target: &Target,
+        shared: &Shared,
+        detail: StateDetail,
+        time_ms: i64,
+    ) -> Vec<u8> {
+        let mut state = State {
+            part: self.part.clone(),
+            time_ms,
+            has_dropped: target.has_dropped,
+            series: target.series(&shared.sums),
+        };
+        if detail == StateDetail::Series {
+            state.forget_values();
+        }
+        state.series.retain(|_, series| !series.is_needless());
+        state.encode()
+    }
+
+    /// Returns a number that changes with the series that are sent, and true if a budget drops others.
+    pub(crate) fn revision(&self) -> (u64, bool) {
+        let locked = self.lock();
+        let targets = locked.targets.values();
+        let revisions = targets
+            .clone()
+            .map(|target| (target.run << 32) ^ target.revision);
+        let has_dropped = targets.clone().any(|target| target.has_dropped);
+        (revisions.fold(0, u64::wrapping_add), has_dropped)
+    }
+
+    pub(crate) fn collect(&self, page: &mut Page) {
+        let locked = self.lock();
+        let groups = locked.targets.values().flat_map(Target::groups);
+        write_metrics! { page,
+            /// Sums that this member writes.
+            gauge("alloy_aggregate_output_series") = locked.shared.sums.written(),
+            /// Series that are added to these sums, once for each.
+            gauge("alloy_aggregate_input_series") = groups.map(|group| group.inputs().len()).sum::<usize>(),
+            /// Groups of targets that send as many series as series_limit allows.
+            gauge("alloy_series_limit_full_groups") = locked.shared.budgets.full(),
+        }
+    }
+}
+
+impl Locked {
+    /// Takes a target that was removed from `targets` out of the sums and the budgets.
+    pub(crate) fn end(&mut self, target: Target) {
+        self.target_bytes -= target.bytes();
+        target.end(&mut self.shared);
+    }
+
+    /// Returns the memory that the component may take in addition.
+    pub(crate) fn free_bytes(&self) -> usize {
+        let used = self.target_bytes + self.shared.sums.bytes();
+        self.memory.bytes_max().saturating_sub(used)
+    }
+
+    /// Tells the pool how much memory the component takes, and the sums how much they may.
+    pub(crate) fn count_memory(&mut self) {
+        self.memory
+            .set(self.target_bytes + self.shared.sums.bytes());
+        // Sums that grow without end must leave room for the series of new targets.
+        self.shared.sum_bytes_max = self.memory.bytes_max() / 2;
+    }
+
+    #[cfg(test)]
+    pub(crate) fn use_pool(&mut self, pool: &std::sync::Arc<alloy_system::internal::StatePool>) {
+        self.memory = pool.share();
+    }
+}

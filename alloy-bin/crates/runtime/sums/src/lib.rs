@@ -1,0 +1,51 @@
+//! Sums over scraped targets, and budgets of series.
+//!
+//! Each member writes the sums of its own targets, under a label that names it. So the members exchange nothing but the state
+//! that moves with a target. `docs/decisions/0027-each-member-writes-its-part-of-a-sum.md` has the reasons.
+//!
+//! | file | content |
+//! | --- | --- |
+//! | `arguments.rs`, `rule.rs` | the arguments; one `aggregate` block |
+//! | `reduction.rs` | the task of a component, which writes the sums |
+//! | `engine.rs` | the state of a component behind its lock |
+//! | `reducer.rs` | the traits of `alloy-scraping`, for one version of the arguments |
+//! | `kinds.rs` | the types on a page -> the way in which a series is added |
+//! | `plan.rs` | the labels of new series -> their sums |
+//! | `target.rs`, `followed.rs` | the series of one target; one group of them |
+//! | `sums.rs`, `written.rs` | the totals; their samples |
+//! | `buckets.rs` | the arithmetic of native histograms |
+//! | `budgets.rs`, `growth.rs` | the series that each group sends; the metric and label that grow |
+//! | `state.rs`, `state_file.rs` | a target's state for its next owner, and for a restart |
+//! | `problems.rs` | the entries for `alloy doctor` |
+//!
+//! Invariant: an increase lies between two values of a series, and only one run of the target has both.
+
+#![forbid(unsafe_code)]
+
+mod arguments;
+mod buckets;
+mod budgets;
+mod engine;
+mod followed;
+mod growth;
+mod kinds;
+mod plan;
+mod problems;
+mod reducer;
+mod reduction;
+mod rule;
+mod state;
+mod state_file;
+mod sums;
+mod target;
+mod written;
+
+/// Items for the agent's other crates. They are no API, and may change in any version.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::arguments::Arguments;
+    pub use crate::reduction::{Reduction, Trial};
+}
+
+#[cfg(test)]
+mod tests;

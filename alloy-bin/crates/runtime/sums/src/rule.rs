@@ -1,0 +1,146 @@
+//! [`Rule`]: an `aggregate` block, which says which series are added up, and the labels of their sums.
+
+use crate::kinds::Addition;
+use alloy_config::{Body, Decode};
+use alloy_formats::telemetry::{Labels, LabelsRef};
+use alloy_relabel::internal::Selector;
+
+/// The label that names the member and the component whose part of a sum a series is.
+pub(crate) const PART_LABEL: &str = "summed_by";
+
+const QUANTILES: &str =
+    "quantiles cannot be added up: sum `_sum` and `_count` of the summary, or use a histogram";
+
+/// An `aggregate` block.
+#[derive(Debug, Clone)]
+pub(crate) struct Rule {
+    /// The text of `match`, by which selectors are compared.
+    text: String,
+    /// `None`: the text is invalid.
+    selector: Option<Selector>,
+    labels: Kept,
+    pub(crate) keeps_raw: bool,
+    pub(crate) suffix: String,
+    /// The value of `type`, which overrides the page.
+    pub(crate) addition: Option<Addition>,
+}
+
+/// The labels that the sums of a rule keep.
+#[derive(Debug, Clone, PartialEq)]
+enum Kept {
+    By(Vec<String>),
+    Without(Vec<String>),
+}
+
+impl Rule {
+    pub(crate) fn matches(&self, series: LabelsRef<'_>) -> bool {
+        let selector = self.selector.as_ref();
+        selector.is_some_and(|selector| selector.matches(series))
+    }
+
+    /// Returns the labels of the sum to which a series is added.
+    pub(crate) fn sum_of(&self, series: LabelsRef<'_>, part: &str) -> Labels {
+        let name = [series.get("__name__").unwrap_or_default(), &self.suffix].concat();
+        let kept = series.iter().filter(|(label, _)| self.labels.keeps(label));
+        Labels::new(kept.chain([("__name__", &*name), (PART_LABEL, part)]))
+    }
+}
+
+impl Kept {
+    fn keeps(&self, label: &str) -> bool {
+        match self {
+            Kept::By(names) => label == "le" || names.iter().any(|name| name == label),
+            Kept::Without(names) => names.iter().all(|name| name != label),
+        }
+    }
+
+    fn read(body: &mut Body<'_>) -> Self {
+        let (argument, kept) = match (body.optional("by", None), body.optional("without", None)) {
+            (Some(names), None) => ("by", Kept::By(names)),
+            (None, Some(names)) => ("without", Kept::Without(names)),
+            _ => {
+                body.error(
+                    "set one of `by` and `without`, such as without = [\"instance\", \"pod\"]",
+                );
+                return Kept::By(Vec::new());
+            }
+        };
+        let (Kept::By(names) | Kept::Without(names)) = &kept;
+        for name in names {
+            let message = match (argument, name.as_str()) {
+                (_, "quantile") => QUANTILES,
+                ("without", "le") => {
+                    "the buckets of a histogram cannot be added to each other: remove \"le\", or drop the buckets with a rule"
+                }
+                ("without", "__name__") => {
+                    "a sum keeps the name of its metric: remove \"__name__\""
+                }
+                _ => continue,
+            };
+            body.error_at(argument, message);
+        }
+        kept
+    }
+}
+
+impl Decode for Rule {
+    fn decode(body: &mut Body<'_>) -> Self {
+        let text: String = body.required("match");
+        let selector = read_selector(body, &text);
+        let labels = Kept::read(body);
+        let keeps_raw = body.optional("keep_raw", false);
+        let suffix: Option<String> = body.optional("suffix", None);
+        let suffix = suffix.unwrap_or_else(|| if keeps_raw { ":sum" } else { "" }.to_owned());
+        if keeps_raw && suffix.is_empty() {
+            body.error_at("suffix", "with keep_raw, sums need another name than their series, or queries would count both");
+        }
+        let is_of_name = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == ':';
+        if !suffix.chars().all(is_of_name) {
+            body.error_at("suffix", "may only have letters, digits, `_` and `:`");
+        }
+        let addition = match body.optional::<Option<String>>("type", None).as_deref() {
+            None => None,
+            Some("counter") => Some(Addition::Increases),
+            Some("gauge") => Some(Addition::Values),
+            Some(_) => {
+                body.error_at(
+                    "type",
+                    "must be \"counter\" or \"gauge\"; histograms are counters",
+                );
+                None
+            }
+        };
+        Rule {
+            text,
+            selector,
+            labels,
+            keeps_raw,
+            suffix,
+            addition,
+        }
+    }
+}
+
+fn read_selector(body: &mut Body<'_>, text: &str) -> Option<Selector> {
+    match text.parse::<Selector>() {
+        Ok(selector) if selector.required().any(|(label, _)| label == "quantile") => {
+            body.error_at("match", QUANTILES);
+            None
+        }
+        Ok(selector) => Some(selector),
+        Err(reason) => {
+            // A missing argument has its own error.
+            if body.has("match") {
+                body.error_at("match", reason);
+            }
+            None
+        }
+    }
+}
+
+impl PartialEq for Rule {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.text, &self.labels, &self.suffix) == (&other.text, &other.labels, &other.suffix)
+            && (self.keeps_raw, self.addition) == (other.keeps_raw, other.addition)
+    }
+}
