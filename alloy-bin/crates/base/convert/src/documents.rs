@@ -25,6 +25,8 @@ pub(crate) enum Role {
     Flags,
     /// The rules of vmagent for the endpoint with this index, or for all endpoints.
     WriteRules(Option<usize>),
+    /// The rules of vmagent's stream aggregation.
+    Aggregation,
 }
 
 /// A file that was parsed.
@@ -61,8 +63,10 @@ impl<'a> Reader<'a> {
             let text = vmagent::settings_of_flags(self.flags, self.findings);
             let file = self.findings.add_file("extra arguments", &text);
             all.extend(self.parse(file, &text, Role::Flags, None));
-            for (endpoint, path) in vmagent::files_of_rules(self.flags) {
-                let role = Role::WriteRules(endpoint);
+            let rules = vmagent::files_of_rules(self.flags).into_iter();
+            let rules = rules.map(|(endpoint, path)| (Role::WriteRules(endpoint), path));
+            let sums = vmagent::file_of_aggregation(self.flags, self.findings);
+            for (role, path) in rules.chain(sums.map(|path| (Role::Aggregation, path))) {
                 if let Err(reason) = self.read(Path::new(path), role, &mut all) {
                     let hint = "give the path that the file has on this machine";
                     self.findings

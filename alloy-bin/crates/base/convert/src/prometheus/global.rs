@@ -11,7 +11,7 @@ use crate::output::{Block, Expression};
 use crate::rules::Rules;
 use crate::section::Section;
 use crate::value::Value;
-use crate::{units, variables};
+use crate::{units, variables, vmagent};
 
 /// The settings that `global` and each job have.
 pub(super) const INHERITED: &[Field] = &[
@@ -114,10 +114,13 @@ impl<'a> Global<'a> {
             let mut section = flags.section();
             global.add_external_labels(&mut section);
             section.copy(INHERITED, &mut global.scrape);
+            section.copy(vmagent::SERIES_LIMIT, &mut global.scrape);
             global
                 .scrape
                 .set("honor_timestamps", Expression::code("false"));
         }
+        vmagent::Aggregation::convert(&with_role(files, Role::Aggregation))
+            .add_to(&mut global.scrape);
         let any_name = Expression::text("utf8");
         global
             .scrape

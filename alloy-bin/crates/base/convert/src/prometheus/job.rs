@@ -88,7 +88,13 @@ impl<'g> Jobs<'g> {
                 Expression::text(&format_duration(pace.timeout)),
             );
         }
-        for table in [SCRAPE, INHERITED, CLIENT, vmagent::SETTINGS] {
+        for table in [
+            SCRAPE,
+            INHERITED,
+            CLIENT,
+            vmagent::SETTINGS,
+            vmagent::SERIES_LIMIT,
+        ] {
             job.copy(table, &mut scrape);
         }
         scrape.inherit(&self.global.scrape);

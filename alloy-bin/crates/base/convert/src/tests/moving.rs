@@ -219,7 +219,7 @@ fn the_flags_of_vmagent_become_endpoints() {
         "Error 1: -remoteWrite.bearerToken has more values",
     );
     check(
-        "-remoteWrite.streamAggr.config=a",
+        "-remoteWrite.streamAggr.dropInput",
         "Error 1: the extra argument",
     );
     check(
@@ -238,6 +238,60 @@ fn the_flags_of_vmagent_become_endpoints() {
         "-remoteWrite.aws.useSigv4",
         "Warning 4: unlike the old program",
     );
+}
+
+#[test]
+fn sums_and_limits_of_vmagent_are_converted_if_they_mean_the_same() {
+    let original = prometheus_job("series_limit: 7") + "- job_name: other\n";
+    let convert = |flags: &str, rules: &str, expected: &[&str]| {
+        let flags = format!("-remoteWrite.url=http://a {flags}");
+        let files = [("/sums", rules)];
+        with_messages(
+            converted_on(&Fake(&files), Clustering::Off, Vmagent, &flags, &original),
+            expected,
+        )
+    };
+    let parts = "Warning 1: each sum gets the label summed_by";
+    let rules = "- {match: 'a{b=\"c\" or d!=\"e\"}', interval: 1m, without: [pod, instance], outputs: [total_prometheus]}
+- {interval: 1m, dedup_interval: 60s, by: [job], outputs: [sum_samples], keep_metric_names: true}";
+    let text = convert(
+        "-streamAggr.config=/sums -promscrape.seriesLimitPerTarget=9",
+        rules,
+        &[parts],
+    );
+    for (expected, count) in [
+        ("series_limit = 7", 1),
+        ("series_limit = 9", 1),
+        (r#"aggregate_interval = "1m""#, 2),
+        (
+            r#"match = `{__name__=~"a", d!~"e"}` without = ["instance", "pod"] type = "counter""#,
+            2,
+        ),
+        (r#"suffix = ":1m_without_instance_pod_total_prometheus""#, 4),
+        (r#"match = "{}" by = ["job"] type = "gauge" suffix = """#, 2),
+    ] {
+        assert_eq!(
+            text.matches(expected).count(),
+            count,
+            "{expected}\nin\n{text}"
+        );
+    }
+    let rule = |more: &str| format!("- {{interval: 30s, by: [job], {more}}}");
+    let counters = rule("outputs: [total_prometheus]");
+    let kept = "-remoteWrite.streamAggr.config=/sums -remoteWrite.streamAggr.keepInput";
+    assert!(convert(kept, &counters, &[parts]).contains("keep_raw = true"));
+    convert(
+        &format!("{kept} -remoteWrite.url=http://b"),
+        &counters,
+        &["Error 1: the stream aggregation cannot"],
+    );
+    for more in [
+        "outputs: [max]",
+        "outputs: [sum_samples]",
+        "outputs: [total], drop_input_labels: [a]",
+    ] {
+        assert_eq!(convert(kept, &rule(more), &["Error 1: "]), "");
+    }
 }
 
 #[test]

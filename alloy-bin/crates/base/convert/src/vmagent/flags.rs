@@ -6,7 +6,7 @@ use crate::findings::{Findings, Level};
 use crate::flags::Flags;
 use crate::yaml::Place;
 
-const URL: &str = "remoteWrite.url";
+pub(super) const URL: &str = "remoteWrite.url";
 const HEADERS: &str = "remoteWrite.headers";
 const SCOPES: &str = "remoteWrite.oauth2.scopes";
 const SIGNS: &str = "remoteWrite.aws.useSigv4";
@@ -14,6 +14,7 @@ const LABEL: &str = "remoteWrite.label";
 const RULES: &str = "remoteWrite.relabelConfig";
 const RULES_OF_URL: &str = "remoteWrite.urlRelabelConfig";
 const PAGE_SIZE: &str = "promscrape.maxScrapeSize";
+const SERIES_LIMIT: &str = "promscrape.seriesLimitPerTarget";
 const SHARDS: &str = "promscrape.cluster.membersCount";
 
 /// The flags with one value for each URL, with the section and the key of their setting.
@@ -47,11 +48,12 @@ const OF_ENDPOINT: &[(&str, &str, &str)] = &[
 ];
 
 pub(crate) fn is_converted_flag(name: &str) -> bool {
-    [LABEL, RULES, RULES_OF_URL, PAGE_SIZE, SHARDS].contains(&name)
+    [LABEL, RULES, RULES_OF_URL, PAGE_SIZE, SERIES_LIMIT, SHARDS].contains(&name)
+        || super::aggregation::FLAGS.as_flattened().contains(&name)
         || OF_ENDPOINT.iter().any(|(flag, ..)| *flag == name)
 }
 
-/// Returns YAML with the keys `remote_write`, `external_labels` and `body_size_limit`.
+/// Returns YAML with the keys `remote_write`, `external_labels`, `body_size_limit` and `series_limit`.
 pub(crate) fn settings_of_flags(flags: &Flags, findings: &Findings) -> String {
     let refuse = |message: &str, hint| findings.add(Level::Fatal, Place::START, message, hint);
     let endpoints = flags.list(URL).len();
@@ -76,6 +78,9 @@ pub(crate) fn settings_of_flags(flags: &Flags, findings: &Findings) -> String {
     }
     if let Some(size) = flags.value(PAGE_SIZE) {
         text += &format!("body_size_limit: {}\n", quote(size));
+    }
+    if let Some(limit) = flags.value(SERIES_LIMIT) {
+        text += &format!("series_limit: {}\n", quote(limit));
     }
     if flags.value(SHARDS).is_some_and(|count| count != "1") {
         let message = "the flags -promscrape.cluster.* make this vmagent a shard, but the result has all targets";

@@ -1,6 +1,6 @@
 //! The settings of a job that only vmagent has, and its addresses, which may be URLs.
 
-use crate::field::Kind::{Custom, Ignored, Needless, Refused, Size};
+use crate::field::Kind::{Custom, Ignored, Needless, Number, Size};
 use crate::field::{Field, renamed, same};
 use crate::output::{Block, Expression};
 use crate::rules::Rules;
@@ -21,11 +21,10 @@ pub(crate) const SETTINGS: &[Field] = &[
         "no_stale_markers",
         Ignored("the agent marks the end of each series"),
     ),
-    same(
-        "series_limit",
-        Refused("use sample_limit, which refuses a whole page"),
-    ),
 ];
+
+/// The budget of each target. A flag sets its default.
+pub(crate) const SERIES_LIMIT: &[Field] = &[same("series_limit", Number)];
 
 /// The rules that take a URL apart: the expression for `__address__`, and the label that gets its group.
 const OF_URL: [(&str, &str); 4] = [

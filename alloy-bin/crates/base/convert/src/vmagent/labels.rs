@@ -9,11 +9,11 @@ use crate::value::Value;
 const SETTINGS: [(&str, &str); 5] = [
     (
         "__tenant_id__",
-        "set the labels vm_account_id and vm_project_id instead",
+        "set the labels vm_account_id and vm_project_id instead, or use tenant_label for a header",
     ),
     (
         "__series_limit__",
-        "give these targets a job with sample_limit, which refuses a whole page",
+        "give these targets a job with series_limit",
     ),
     (
         "__sample_limit__",
