@@ -11,6 +11,14 @@ pub(crate) const OTLP_PORT: u16 = 4318;
 pub(crate) const DECISION_WAIT_MS: Ms = 5000;
 pub(crate) const REFRESH_MS: Ms = 2000;
 
+/// The additions for sums to `discovery.relabel`, to `clustering`, and to `prometheus.scrape`.
+const SUMS: [&str; 3] = [
+    r#"; rule { source_labels = ["target"]; target_label = "service"; action = "hashmod"; modulus = 6 }"#,
+    r#"; group_by = ["service"]"#,
+    r#"; aggregate { match = "answer"; by = ["service"]; type = "counter"; keep_raw = true }
+    aggregate { match = "generation"; by = ["service"]; type = "gauge"; keep_raw = true }"#,
+];
+
 /// The work of the agents beside the scraping of shared targets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Workload {
@@ -34,6 +42,7 @@ pub(crate) struct Configuration {
     scrape_label: String,
     drops_all: bool,
     queue_config: &'static str,
+    has_sums: bool,
 }
 
 impl Workload {
@@ -58,6 +67,7 @@ impl Configuration {
             scrape_label: "all".to_owned(),
             drops_all: false,
             queue_config: "",
+            has_sums: false,
         }
     }
 
@@ -74,6 +84,11 @@ impl Configuration {
     pub(crate) fn lengthen_batch_wait(&mut self) {
         self.queue_config =
             r#"; queue_config { batch_send_deadline = "5s"; max_samples_per_send = 1 }"#;
+    }
+
+    /// Divides the targets into services, and adds a counter and a gauge for each.
+    pub(crate) fn add_sums(&mut self) {
+        self.has_sums = true;
     }
 
     /// Returns the SHA-256 of the file.
@@ -96,13 +111,14 @@ impl Configuration {
             Workload::Mirror => ", prometheus.remote_write.mirror.receiver",
             _ => "",
         };
+        let [services, group_by, sums] = if self.has_sums { SUMS } else { [""; 3] };
         let scraping = format!(
             r#"
 discovery.http "all" {{ url = "http://{SOURCES}/targets"; refresh_interval = "{REFRESH_MS}ms" }}
-discovery.relabel "all" {{ targets = discovery.http.all.targets; rule {{ target_label = "release"; replacement = "{release}" }} }}
+discovery.relabel "all" {{ targets = discovery.http.all.targets; rule {{ target_label = "release"; replacement = "{release}" }}{services} }}
 prometheus.scrape "{scrape_label}" {{
   targets = discovery.relabel.all.output; forward_to = [prometheus.relabel.trim.receiver]; job_name = "pages"
-  scrape_interval = "{SLOT_MS}ms"; scrape_timeout = "4s"; sample_limit = {sample_limit}; clustering {{ enabled = true }}
+  scrape_interval = "{SLOT_MS}ms"; scrape_timeout = "4s"; sample_limit = {sample_limit}; clustering {{ enabled = true{group_by} }}{sums}
 }}
 prometheus.relabel "trim" {{
   forward_to = [prometheus.remote_write.store.receiver{mirror}]; rule {{ source_labels = ["__name__"]; regex = "{dropped}"; action = "drop" }}

@@ -14,6 +14,7 @@
 //! | `ordinary_days.rs`, `ordinary_days.txt` | the runs that have no budget |
 //! | `partial_outages.rs`, `partial_outages.txt` | the runs that are compared with a total outage |
 //! | `healthy_days.rs`, `healthy_days.txt` | the runs in which `alloy doctor` may never fail |
+//! | `sums.rs`, `sums.txt` | the runs in which sums are compared with their raw series |
 //! | `totals.txt` | the totals that the fixed sets may not exceed |
 //! | `rollouts.rs` | the runs that check staged rollouts |
 //!
@@ -54,6 +55,7 @@ mod rollouts;
 mod schedules;
 mod servers;
 mod store;
+mod sums;
 mod targets;
 mod world;
 
@@ -144,6 +146,11 @@ fn an_ordinary_day_costs_nothing() {
 #[test]
 fn a_partial_outage_loses_no_more_than_a_total_one() {
     PartialOutages::default().check_list(include_str!("partial_outages.txt"));
+}
+
+#[test]
+fn sums_have_the_increases_of_their_raw_series() {
+    sums::Sums.check_list(include_str!("sums.txt"));
 }
 
 #[test]

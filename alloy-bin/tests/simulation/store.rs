@@ -28,6 +28,8 @@ pub(crate) struct Series {
     /// The value of the label `number`.
     pub(crate) number: Option<u64>,
     release: Option<String>,
+    /// The labels `service` and `summed_by` of a sum.
+    pub(crate) part: Option<(String, String)>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -152,6 +154,9 @@ fn decode(body: &[u8]) -> Vec<Sample> {
             target: label("target").map(|text| text.parse().unwrap()),
             release: label("release").map(str::to_owned),
             number: label("number").map(|text| text.parse().unwrap()),
+            part: label("service")
+                .zip(label("summed_by"))
+                .map(|(service, by)| (service.to_owned(), by.to_owned())),
         };
         for sample in &one.samples {
             samples.push(Sample {

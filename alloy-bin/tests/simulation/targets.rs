@@ -103,7 +103,7 @@ impl World {
         for key in 0..TARGETS {
             let last = self.evidence.run(Stream::Samples).history.marker(key);
             let has_ended = last.is_some_and(|last| removal(last) <= self.now);
-            if !has_ended && !self.has_fault(host, &[Kind::Unlisted]) {
+            if self.has_targets && !has_ended && !self.has_fault(host, &[Kind::Unlisted]) {
                 let labels = &LABELS[key as usize];
                 groups.push(json!({"targets": [format!("{SOURCES}:80")], "labels": labels}));
             }

@@ -58,6 +58,8 @@ pub(crate) struct World {
     /// The current faults, with their machines.
     pub(crate) faults: Vec<(Fault, Vec<Host>)>,
     pub(crate) configuration: Configuration,
+    /// False if discovery lists no target any more.
+    pub(crate) has_targets: bool,
     /// The answer that DNS repeats while it is outdated.
     pub(crate) cached_addresses: Vec<Ipv4Addr>,
     pub(crate) random: StdRng,
@@ -103,6 +105,7 @@ impl World {
             machines: Vec::new(),
             faults: Vec::new(),
             configuration: Configuration::new(workload),
+            has_targets: true,
             cached_addresses: Vec::new(),
             random: StdRng::seed_from_u64(schedule.seed),
             flights: BTreeMap::new(),
