@@ -119,7 +119,8 @@ impl<'a> Global<'a> {
                 .scrape
                 .set("honor_timestamps", Expression::code("false"));
         }
-        vmagent::Aggregation::convert(&with_role(files, Role::Aggregation))
+        let external = global.external_labels.iter().map(|(name, _)| name.clone());
+        vmagent::Aggregation::convert(&with_role(files, Role::Aggregation), external.collect())
             .add_to(&mut global.scrape);
         let any_name = Expression::text("utf8");
         global

@@ -285,6 +285,11 @@ fn sums_and_limits_of_vmagent_are_converted_if_they_mean_the_same() {
         &counters,
         &["Error 1: the stream aggregation cannot"],
     );
+    convert(
+        &format!("{kept} -remoteWrite.label=dc=x"),
+        &rule("match: 'a{dc=\"x\"}', outputs: [total_prometheus]"),
+        &["Error 1: `match` names an external label"],
+    );
     for more in [
         "outputs: [max]",
         "outputs: [sum_samples]",

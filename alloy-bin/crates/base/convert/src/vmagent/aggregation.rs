@@ -57,6 +57,8 @@ pub(crate) struct Aggregation {
     blocks: Vec<Block>,
     /// The shortest interval of a rule.
     interval: Option<Duration>,
+    /// The names of the external labels, which series get only after the sums.
+    external_labels: Vec<String>,
 }
 
 /// Returns the file with the rules, unless these would see other series than the jobs have.
@@ -84,8 +86,11 @@ pub(crate) fn file_of_aggregation<'f>(flags: &'f Flags, findings: &Findings) -> 
 }
 
 impl Aggregation {
-    pub(crate) fn convert(files: &[Value<'_>]) -> Self {
-        let mut all = Aggregation::default();
+    pub(crate) fn convert(files: &[Value<'_>], external_labels: Vec<String>) -> Self {
+        let mut all = Aggregation {
+            external_labels,
+            ..Aggregation::default()
+        };
         let rules: Vec<Value<'_>> = files.iter().flat_map(|file| file.items()).collect();
         for rule in &rules {
             all.add(*rule);
@@ -120,7 +125,7 @@ impl Aggregation {
         let mut block = Block::new("aggregate", rule.place());
         section.copy(RELABELING, &mut block);
         section.copy(OTHERS, &mut block);
-        let selectors = selectors(section.take("match"));
+        let selectors = selectors(section.take("match"), &self.external_labels);
         let (argument, labels) = labels(&mut section);
         let dedup = section
             .take("dedup_interval")
@@ -245,10 +250,11 @@ fn labels<'a>(section: &mut Section<'a>) -> (&'static str, Vec<&'a str>) {
 }
 
 /// Returns a selector of PromQL for each alternative of `match`.
-fn selectors(given: Option<Value<'_>>) -> Vec<String> {
+fn selectors(given: Option<Value<'_>>, external_labels: &[String]) -> Vec<String> {
     let Some(given) = given else {
         return vec!["{}".to_owned()];
     };
+    let is_external = |matcher: &Matcher| external_labels.contains(&matcher.label);
     let mut all = Vec::new();
     for one in if given.is_list() {
         given.items()
@@ -260,6 +266,10 @@ fn selectors(given: Option<Value<'_>>) -> Vec<String> {
             .filter(|_| !one.has_variables())
             .as_deref()
         {
+            Some(alternatives) if alternatives.iter().flatten().any(is_external) => one.refuse(
+                "`match` names an external label, which series get only after their sums",
+                "remove it from `match`, or give the targets this label",
+            ),
             Some([_]) => all.push(text.to_owned()),
             Some(alternatives) => all.extend(alternatives.iter().map(|matchers| written(matchers))),
             None => one.expected("a series selector"),
