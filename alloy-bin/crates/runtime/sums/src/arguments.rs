@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::rule::Rule;
+use crate::rule::{COMMA, Rule};
 use alloy_config::{Body, Decode};
 use alloy_scraping::internal::Grouping;
 use alloy_scraping::scraper::Clustering;
@@ -84,6 +84,8 @@ impl Decode for GroupedClustering {
         for name in &names {
             if name.is_empty() || name.starts_with("__") {
                 body.error_at("group_by", format!("samples have no label {name:?}; copy it to one such as \"namespace\" with a rule, and name that"));
+            } else if name.contains(',') {
+                body.error_at("group_by", COMMA);
             } else if clustering.excluded_labels.contains(name) {
                 body.error_at("group_by", format!("{name:?} is in excluded_labels, so members would disagree on the groups; remove it from one of the lists"));
             }

@@ -5,6 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 
+use crate::problems::TargetFaults;
 use crate::state::State;
 use crate::state_file::States;
 use crate::target::{Shared, Target};
@@ -13,12 +14,16 @@ use alloy_formats::telemetry::{AHEAD_MS_MAX, Labels, Page, write_metrics};
 use alloy_scraping::internal::StateDetail;
 use alloy_system::internal::StateShare;
 
+/// The time for which the series of a target that has left are still saved. A member's stop takes less.
+const DEPARTED_MS: i64 = 120_000;
+
 /// The state of a component.
 pub(crate) struct Engine {
     /// The value of the label `summed_by`.
     pub(crate) part: String,
     /// Notified when targets have moved, so that the parts of gauges add up again without waiting for the interval.
     pub(crate) moved: Notify,
+    pub(crate) faults: TargetFaults,
     locked: Mutex<Locked>,
 }
 
@@ -30,6 +35,8 @@ pub(crate) struct Locked {
     pub(crate) targets: HashMap<u64, Target>,
     /// The states from before a restart, until their targets start.
     pub(crate) saved: States,
+    /// The states of targets that have just moved away, with the time of the move. If all members stop at once, no other saves them.
+    departed: HashMap<u64, (i64, Vec<u8>)>,
     /// The gauges of members that are gone, by the names of their parts. They wait for their markers.
     pub(crate) orphans: BTreeMap<String, BTreeSet<Labels>>,
     /// The number of the last run that has started.
@@ -52,6 +59,7 @@ impl Engine {
         Engine {
             part,
             moved: Notify::new(),
+            faults: TargetFaults::default(),
             locked: Mutex::new(locked),
         }
     }
@@ -72,6 +80,9 @@ impl Engine {
         };
         let times_ms = first_ms..now_ms.max(first_ms + 1);
         locked.written_ms = times_ms.end + 1;
+        locked
+            .departed
+            .retain(|_, (since_ms, _)| now_ms - *since_ms < DEPARTED_MS);
         let Locked {
             shared,
             targets,
@@ -97,6 +108,25 @@ impl Engine {
         all
     }
 
+    /// Keeps the series of a target that moves away for the file. Its values belong to the next owner.
+    pub(crate) fn note_departure(
+        &self,
+        key: u64,
+        target: &Target,
+        now_ms: i64,
+        locked: &mut Locked,
+    ) {
+        let state = self.state(target, &locked.shared, StateDetail::Series, now_ms);
+        locked.departed.insert(key, (now_ms, state));
+    }
+
+    /// Removes and returns the state from before a restart, for a target that starts.
+    pub(crate) fn take_saved(&self, key: u64) -> Option<Vec<u8>> {
+        let mut locked = self.lock();
+        locked.departed.remove(&key);
+        locked.saved.remove(&key)
+    }
+
     /// Ends all targets, so that the next write ends all sums.
     pub(crate) fn end_targets(&self) {
         let mut locked = self.lock();
@@ -114,6 +144,9 @@ impl Engine {
             let mut state = State::decode(saved).unwrap_or_default();
             state.forget_values();
             states.insert(*key, state.encode());
+        }
+        for (key, (_, state)) in &locked.departed {
+            states.insert(*key, state.clone());
         }
         for (key, target) in &locked.targets {
             states.insert(*key, self.state(target, &locked.shared, detail, now_ms));

@@ -1,7 +1,11 @@
 //! The entries of sums and budgets in the list of problems.
 
+use std::collections::HashMap;
+use std::fmt::Display;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+
 use crate::plan::Unsummed;
-use alloy_component::{Fault, Reason, report};
+use alloy_component::{Condition, Fault, Reason};
 
 pub(crate) const OVER_LIMIT: Reason = Reason::filtered("series_limit");
 
@@ -47,14 +51,29 @@ const NO_MEMORY: Fault = Fault::error(
     "Sum more labels away, or raise the memory limit (--memory.budget).",
 );
 
-/// Reports a metric whose series are sent although a rule matches them.
-pub(crate) fn report_unsummed(reason: Unsummed, metric: &str) {
-    let fault = match reason {
+/// The faults of a component's targets. Each is listed once, for as long as a target has it.
+#[derive(Default)]
+pub(crate) struct TargetFaults(Mutex<HashMap<&'static str, Weak<Condition>>>);
+
+impl TargetFaults {
+    /// Lists a fault until all results for it are dropped.
+    pub(crate) fn raise(&self, fault: &Fault, detail: impl Display) -> Arc<Condition> {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let listed = all.entry(fault.message).or_default();
+        let condition = listed.upgrade().unwrap_or_default();
+        *listed = Arc::downgrade(&condition);
+        condition.raise(fault, detail);
+        condition
+    }
+}
+
+/// Returns the fault of a metric whose series are sent although a rule matches them.
+pub(crate) fn fault_of(reason: Unsummed) -> &'static Fault {
+    match reason {
         Unsummed::Quantile => &QUANTILE,
         Unsummed::Untyped => &UNTYPED,
         Unsummed::CustomBuckets => &CUSTOM_BUCKETS,
         Unsummed::OtherType => &OTHER_TYPE,
         Unsummed::NoMemory => &NO_MEMORY,
-    };
-    report(fault, metric);
+    }
 }

@@ -8,13 +8,13 @@ use crate::followed::SERIES_BYTES;
 use crate::growth::Growth;
 use crate::kinds::{Addition, Types};
 use crate::plan::{Knowledge, Plan, Planner, Role};
-use crate::problems::{LIMIT_REACHED, OVER_LIMIT, report_unsummed};
+use crate::problems::{LIMIT_REACHED, OVER_LIMIT, fault_of};
 use crate::rule::PART_LABEL;
 use crate::state::{SeriesState, State};
 use crate::sums::{Birth, MEMORY_MS};
 use crate::target::{Reduced, Shared, Target};
 use alloy_component::internal::long_work;
-use alloy_component::{discard, report};
+use alloy_component::{Condition, discard};
 use alloy_formats::telemetry::{KnownSamples, Labels, SampleBatch, SeriesId};
 use alloy_scraping::internal::{Arrival, Reducer, ScrapeResult, Start, StateDetail, TargetReducer};
 use alloy_scraping::now_ms;
@@ -46,6 +46,8 @@ struct Run {
     known: Vec<SeriesId>,
     /// True if the sums lack the gauges of a target that has moved here, until its first scrape.
     is_awaited: bool,
+    /// The faults of the last page.
+    faults: Vec<Arc<Condition>>,
 }
 
 impl Reducer for Rules {
@@ -153,12 +155,13 @@ impl Rules {
             keeps_metadata: start.keeps_metadata,
             known: Vec::new(),
             is_awaited,
+            faults: Vec::new(),
         }
     }
 
     /// Returns the state from the last run, or else from the file. It has values only if nobody has added anything since.
     fn last_state(&self, start: &Start<'_>, now_ms: i64) -> Option<State> {
-        let saved = self.engine.lock().saved.remove(&start.key);
+        let saved = self.engine.take_saved(start.key);
         let (bytes, is_last) = match (&start.state, &saved) {
             (Some(handed), _) => (
                 handed,
@@ -231,15 +234,17 @@ impl TargetReducer for Run {
                 .retain(|group| self.known.contains(&group.series));
         }
         let (reduced, has_dropped) = self.apply(&groups, plans, result).unwrap_or_default();
-        if has_dropped && !result.has_failed {
-            self.report_excess(&groups, result.time_ms);
+        if !result.has_failed {
+            let excess = has_dropped.then(|| self.report_excess(&groups, result.time_ms));
+            let raise = |(reason, metric): &(_, String)| {
+                self.rules.engine.faults.raise(fault_of(*reason), metric)
+            };
+            self.faults = reduced.unsummed.iter().map(raise).chain(excess).collect();
         }
         if reduced.dropped > 0 {
             discard(&OVER_LIMIT, reduced.dropped as u64, "");
         }
-        for (reason, metric) in &reduced.unsummed {
-            report_unsummed(*reason, metric);
-        }
+
         if std::mem::take(&mut self.is_awaited) {
             self.rules.engine.moved.notify_one();
         }
@@ -330,7 +335,7 @@ impl Run {
         })
     }
 
-    fn report_excess(&self, groups: &[KnownSamples], now_ms: i64) {
+    fn report_excess(&self, groups: &[KnownSamples], now_ms: i64) -> Arc<Condition> {
         let known =
             self.with_target(|target, shared| shared.budgets.of(target.group).cause.clone());
         let cause = match known.flatten() {
@@ -342,10 +347,8 @@ impl Run {
                 cause
             }
         };
-        report(
-            &LIMIT_REACHED,
-            format_args!("{}: {cause}", self.group.as_ref()),
-        );
+        let detail = format!("{}: {cause}", self.group.as_ref());
+        self.rules.engine.faults.raise(&LIMIT_REACHED, detail)
     }
 
     fn find_cause(&self, groups: &[KnownSamples]) -> String {
@@ -383,6 +386,11 @@ impl Drop for Run {
         };
         // The series of a removed target have ended before.
         if target.has_series() {
+            if self.rules.has_budget() {
+                self.rules
+                    .engine
+                    .note_departure(self.key, &target, now_ms(), &mut locked);
+            }
             self.rules
                 .note_move(target.group, now_ms(), &mut locked.shared);
             self.rules.engine.moved.notify_one();

@@ -11,6 +11,9 @@ pub(crate) const PART_LABEL: &str = "summed_by";
 const QUANTILES: &str =
     "quantiles cannot be added up: sum `_sum` and `_count` of the summary, or use a histogram";
 
+pub(crate) const COMMA: &str =
+    "a name has a comma: give each label its own quotes, as in [\"namespace\", \"job\"]";
+
 /// An `aggregate` block.
 #[derive(Debug, Clone)]
 pub(crate) struct Rule {
@@ -49,7 +52,10 @@ impl Rule {
 impl Kept {
     fn keeps(&self, label: &str) -> bool {
         match self {
-            Kept::By(names) => label == "le" || names.iter().any(|name| name == label),
+            // A label that begins with `__` is for later components, and may name the tenant.
+            Kept::By(names) => {
+                label == "le" || label.starts_with("__") || names.iter().any(|name| name == label)
+            }
             Kept::Without(names) => names.iter().all(|name| name != label),
         }
     }
@@ -59,9 +65,12 @@ impl Kept {
             (Some(names), None) => ("by", Kept::By(names)),
             (None, Some(names)) => ("without", Kept::Without(names)),
             _ => {
-                body.error(
-                    "set one of `by` and `without`, such as without = [\"instance\", \"pod\"]",
-                );
+                // A value of the wrong type has its own error.
+                if body.has("by") == body.has("without") {
+                    body.error(
+                        "set one of `by` and `without`, such as without = [\"instance\", \"pod\"]",
+                    );
+                }
                 return Kept::By(Vec::new());
             }
         };
@@ -69,6 +78,7 @@ impl Kept {
         for name in names {
             let message = match (argument, name.as_str()) {
                 (_, "quantile") => QUANTILES,
+                (_, name) if name.contains(',') => COMMA,
                 ("without", "le") => {
                     "the buckets of a histogram cannot be added to each other: remove \"le\", or drop the buckets with a rule"
                 }

@@ -227,7 +227,10 @@ impl Sum {
             self.life = Life::Ended { since_ms: time_ms };
         } else if !self.is_sent || is_written && !goes_on {
             out.dropped += usize::from(!self.is_sent);
-            self.life = Life::New(Birth { time_ms, after_run: 0 });
+            self.life = Life::New(Birth {
+                time_ms,
+                after_run: 0,
+            });
         }
     }
 

@@ -74,7 +74,6 @@ impl Written {
         batch.push_labels(labels.as_ref());
         batch.push_value(self.times_ms.end + 1, STALE_NAN);
     }
-
 }
 
 /// Returns the lane of a part. It is shared, because another member may deliver the backlog of this one, or end its sums.

@@ -46,6 +46,8 @@ fn known_series_keep_arriving_and_new_ones_get_the_room_of_those_that_end() {
     );
     assert_eq!(a.values("r/0/y/1"), "1 1 x 1 x");
     assert_eq!(a.account.count(&crate::problems::OVER_LIMIT), 7);
+    assert_eq!(a.problems(), "");
+    sent(&mut a, "3", "xabcd");
     let problems = a.problems();
     assert!(
         problems.contains(r#"{job="j"}: the metric r grows by the label path, which has 5 values"#),
@@ -114,6 +116,32 @@ fn a_restart_swaps_no_series() {
 }
 
 #[test]
+fn a_member_saves_the_series_of_targets_that_it_gave_to_one_that_stops_too() {
+    let (mut a, mut b) = (full_member(), Member::new("b", &config(2)));
+    a.give("1", &mut b);
+    a.give("2", &mut b);
+    let states = |member: &Member| member.rules.engine.states(StateDetail::Values, now_ms());
+    let mut again = Member::with_states("a", &config(2), states(&a));
+    assert_eq!(
+        [sent(&mut again, "1", "ax"), sent(&mut again, "2", "by")],
+        ["x", "y"]
+    );
+    a.time_ms += 130_000;
+    a.write();
+    assert!(states(&a).is_empty());
+}
+
+#[test]
+fn the_warning_lasts_as_long_as_series_are_dropped() {
+    let mut a = full_member();
+    sent(&mut a, "2", "y");
+    a.scrape("1", DOWN);
+    assert!(a.problems().contains("the metric r grows"));
+    sent(&mut a, "1", "x");
+    assert_eq!(a.problems(), "");
+}
+
+#[test]
 fn a_new_limit_adds_series_or_ends_only_the_excess() {
     let mut a = full_member();
     a.reload(&config(3));
@@ -138,6 +166,8 @@ fn sums_count_for_the_budget_and_their_series_do_not() {
     }
     a.scrape("1", &page("axy"));
     a.write();
+    let problems = a.problems();
+    assert!(problems.contains("the metric r grows by the label path"));
     for pod in ["1", "2", "3"] {
         a.give(pod, &mut b);
     }
@@ -148,8 +178,4 @@ fn sums_count_for_the_budget_and_their_series_do_not() {
         let values = ["a", "x", "y"].map(|path| member.values(&format!("r/0/{path}/{name}")));
         assert_eq!(values, ["", "0", "0"]);
     }
-    assert!(
-        a.problems()
-            .contains("the metric r grows by the label path")
-    );
 }

@@ -220,6 +220,17 @@ fn series_whose_sum_cannot_be_made_are_sent_as_they_are() {
 }
 
 #[test]
+fn by_keeps_the_labels_for_later_components() {
+    let mut a = Member::new("a", r#"aggregate { match = "g"; by = [] }"#);
+    a.scrape(
+        "1",
+        "# TYPE g gauge\ng{__tenant=\"x\",n=\"1\"} 1\ng{__tenant=\"y\"} 2\n",
+    );
+    a.write();
+    assert_eq!([a.values("g/x/a"), a.values("g/y/a")], ["1", "2"]);
+}
+
+#[test]
 fn wrong_arguments_say_what_to_do() {
     for (config, expected) in [
         (
@@ -229,6 +240,14 @@ fn wrong_arguments_say_what_to_do() {
         (
             r#"aggregate { match = "a"; by = []; without = [] }"#,
             "set one of",
+        ),
+        (
+            r#"aggregate { match = "a"; without = ["instance,pod"] }"#,
+            "has a comma",
+        ),
+        (
+            r#"clustering { enabled = true; group_by = ["a, b"] }"#,
+            "has a comma",
         ),
         (
             r#"aggregate { match = "a{"; by = [] }"#,
