@@ -8,6 +8,7 @@ sums the same pods and restarts once. `--pods=2000` needs an optimized agent.
 A single agent then sums native histograms through a restart.
 """
 
+import asyncio
 import dataclasses
 import ipaddress
 import itertools
@@ -95,12 +96,25 @@ class Pod:
 PODS, LISTED = {}, []
 
 
-class Pages(Quiet):
-    disable_nagle_algorithm = True
+class Pages(asyncio.Protocol):
+    """One thread answers for all pods. With a thread for each connection, Python is too slow."""
 
-    def do_GET(self):
-        page = PODS[self.connection.getsockname()[0]].page()
-        self.answer(200, page, Content_Type="text/plain; version=0.0.4")
+    def connection_made(self, transport):
+        self.transport, self.request = transport, b""
+
+    def data_received(self, data):
+        self.request += data
+        if self.request.endswith(b"\r\n\r\n"):
+            self.request = b""
+            page = PODS[self.transport.get_extra_info("sockname")[0]].page()
+            head = "HTTP/1.1 200 OK\r\nContent-Type: text/plain; version=0.0.4\r\n"
+            self.transport.write(f"{head}Content-Length: {len(page)}\r\n\r\n".encode() + page)
+
+
+def serve_pods():
+    loop = asyncio.new_event_loop()
+    loop.run_until_complete(loop.create_server(Pages, "0.0.0.0", PORT, backlog=4096))
+    threading.Thread(target=loop.run_forever, daemon=True).start()
 
 
 def add_pod(service, age_s):
@@ -275,7 +289,7 @@ def check_cluster():
     for number in range(int(OPTIONS.pods)):
         add_pod(services[number % len(services)], 100_000)
     list_pods()
-    serve(Pages, PORT, "0.0.0.0")
+    serve_pods()
     agents = cluster(list("abcde"), CONFIG)
     members, rival = agents[:3], find("vmagent") and vmagent()
     began = time.time() - 1
