@@ -12,6 +12,7 @@ const NEIGHBOURS: &[(&str, &str)] = &[
     ("discovery.dns", "names = [\"a\"]"),
     ("discovery.file", "files = [\"a.json\"]"),
     ("discovery.kubernetes", "role = \"pod\""),
+    ("discovery.relabel", "targets = []"),
     ("loki.write", "endpoint {\n\turl = \"http://loki\"\n}"),
     (
         "otelcol.exporter.otlp",
