@@ -20,6 +20,7 @@ mod scrape;
 mod scraped;
 mod target_scraper;
 
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -105,11 +106,29 @@ pub(crate) struct Target {
     last_cost: Option<Cost>,
 }
 
-/// The time and the memory that a successful scrape has taken.
+/// The time and the memory that a successful scrape has taken. Each target has one, so the numbers are short.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Cost {
-    pub(crate) duration: Duration,
-    pub(crate) memory_bytes: usize,
+    micros: NonZeroU32,
+    memory_bytes: u32,
+}
+
+impl Cost {
+    fn new(duration: Duration, memory_bytes: usize) -> Self {
+        let micros = u32::try_from(duration.as_micros()).unwrap_or(u32::MAX);
+        Cost {
+            micros: NonZeroU32::new(micros).unwrap_or(NonZeroU32::MIN),
+            memory_bytes: u32::try_from(memory_bytes).unwrap_or(u32::MAX),
+        }
+    }
+
+    pub(crate) fn duration(self) -> Duration {
+        Duration::from_micros(self.micros.get().into())
+    }
+
+    pub(crate) fn memory_bytes(self) -> usize {
+        self.memory_bytes as usize
+    }
 }
 
 impl Target {

@@ -95,8 +95,8 @@ impl Tick {
 /// Returns the memory of the target's last page, if it may share a tick with others.
 fn bytes_if_admitted(target: &Target) -> Option<usize> {
     let cost = target.last_cost()?;
-    let is_quick = cost.duration < patience(target.settings());
-    (is_quick && cost.memory_bytes <= PAGE_BYTES_MAX).then_some(cost.memory_bytes)
+    let is_quick = cost.duration() < patience(target.settings());
+    (is_quick && cost.memory_bytes() <= PAGE_BYTES_MAX).then_some(cost.memory_bytes())
 }
 
 fn patience(settings: &Settings) -> Duration {

@@ -87,10 +87,10 @@ impl Scraped {
         } = reply;
         slot.target.scraper.note(page.as_ref().err());
         slot.target.scraper.note_left_out(counts);
-        slot.target.last_cost = page.as_ref().ok().map(|page| Cost {
-            duration,
-            memory_bytes: page.memory.bytes(),
-        });
+        slot.target.last_cost = page
+            .as_ref()
+            .ok()
+            .map(|page| Cost::new(duration, page.memory.bytes()));
         let error = page.as_ref().err().map(|error| format!("{error:#}"));
         if let Some(error) = &error {
             slot.work.failed(error);

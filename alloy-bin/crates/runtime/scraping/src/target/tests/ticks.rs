@@ -11,10 +11,9 @@ const HOUR: Duration = Duration::from_secs(3600);
 const HOUR_MS: i64 = 3_600_000;
 const SMALL: Option<Cost> = cost(1, 1000);
 
-const fn cost(duration_ms: u64, memory_bytes: usize) -> Option<Cost> {
-    let duration = Duration::from_millis(duration_ms);
+const fn cost(duration_ms: u32, memory_bytes: u32) -> Option<Cost> {
     Some(Cost {
-        duration,
+        micros: std::num::NonZeroU32::new(duration_ms * 1000).unwrap(),
         memory_bytes,
     })
 }
