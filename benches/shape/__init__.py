@@ -25,6 +25,7 @@ from . import (
     mix,
     mix_outage,
     slow_logs,
+    sums,
 )
 from .results import Result
 
@@ -50,4 +51,5 @@ SCENARIOS = {
     "slow-logs": Scenario(slow_logs.measure, 6, ("before",)),
     "mix": Scenario(mix.measure, 5, ("prometheus", "vmagent")),
     "mix-outage": Scenario(mix_outage.measure, 4, ("prometheus",)),
+    "sums": Scenario(sums.measure, 10, ("vmagent",)),
 }
