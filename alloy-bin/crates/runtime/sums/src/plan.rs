@@ -21,7 +21,7 @@ pub(crate) struct Plan {
     pub(crate) inputs: Vec<(u32, u32)>,
     /// The places in the order in which they get room in a budget, if there is one: small metrics come first.
     pub(crate) by_priority: Vec<u32>,
-    /// For each reason, the first metric that a rule matches and cannot add up.
+    /// The reasons why matching series are not added up, each with the first metric that has it.
     pub(crate) unsummed: Vec<(Unsummed, String)>,
 }
 

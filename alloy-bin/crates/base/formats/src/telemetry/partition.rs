@@ -19,7 +19,7 @@ struct Part {
     places: Box<[u32]>,
 }
 
-/// For each place of the group, the index of its part and its place in that part.
+/// The location of each series of the group: the index of its part, and its place in that part.
 type Locations = Vec<Option<(u32, u32)>>;
 
 impl Partition {
