@@ -110,5 +110,5 @@ if __name__ == "__main__":
         fetch=fetch,
         situation="rollouts",
         nodes="2",
-        released="d78f3cd0",
+        released="4087e933",
     )
