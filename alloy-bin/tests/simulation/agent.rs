@@ -1,20 +1,27 @@
 //! [`Agent`]: a process of the real program, which works only while the simulation waits for its report.
 
+use std::cell::RefCell;
 use std::fs::File;
 use std::io::{BufReader, ErrorKind, Read as _};
-use std::net::Ipv4Addr;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::Duration;
 
+use crate::configuration::Configuration;
+use crate::machine::Machine;
 use crate::wire::{self, MEMBERS_NAME, Report, Step};
 
 /// The real time after which a step counts as endless. A step takes less than a second.
 const STEP_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) const HTTP_PORT: u16 = 12345;
+
+thread_local! {
+    /// The program that the runs of this thread start instead of the usual one.
+    static OTHER_PROGRAM: RefCell<Option<PathBuf>> = const { RefCell::new(None) };
+}
 
 pub(crate) struct Agent {
     child: Child,
@@ -24,13 +31,20 @@ pub(crate) struct Agent {
 
 impl Agent {
     /// Starts the program in the folder of its machine. Its first step follows at once.
-    pub(crate) fn start(folder: &Path, name: &str, address: Ipv4Addr, seed: u64) -> Agent {
+    pub(crate) fn start(machine: &Machine, configuration: &Configuration, seed: u64) -> Agent {
+        let Machine {
+            folder,
+            name,
+            address,
+            ..
+        } = machine;
         let (control, theirs) = UnixStream::pair().unwrap();
         control.set_read_timeout(Some(STEP_TIMEOUT)).unwrap();
         let log = File::create(folder.join("agent.txt")).unwrap();
         let child = Command::new(program())
             .args(["run", "config.alloy", "--storage.path=volume"])
-            .args(["--storage.max-size=1GiB", "--config.staged-rollout"])
+            .arg("--storage.max-size=1GiB")
+            .args(configuration.is_staged.then_some("--config.staged-rollout"))
             .arg(format!("--server.http.listen-addr={address}:{HTTP_PORT}"))
             .arg("--cluster.enabled")
             .arg(format!("--cluster.node-name={name}"))
@@ -89,9 +103,18 @@ impl Drop for Agent {
     }
 }
 
+/// Calls `run`, whose agents are this program.
+pub(crate) fn with_program<T>(program: &Path, run: impl FnOnce() -> T) -> T {
+    OTHER_PROGRAM.set(Some(program.to_owned()));
+    let result = run();
+    OTHER_PROGRAM.set(None);
+    result
+}
+
 /// Returns the agent of the tests, or the one in `ALLOY_TEST_AGENT`.
 fn program() -> PathBuf {
-    let chosen = std::env::var_os("ALLOY_TEST_AGENT");
+    let other = OTHER_PROGRAM.with_borrow(|path| path.clone().map(PathBuf::into_os_string));
+    let chosen = other.or(std::env::var_os("ALLOY_TEST_AGENT"));
     std::path::absolute(chosen.unwrap_or(env!("CARGO_BIN_EXE_alloy").into())).unwrap()
 }
 

@@ -5,11 +5,16 @@ use sha2::{Digest as _, Sha256};
 use crate::files::{LOCAL_GLOB, SHARED_GLOB};
 use crate::network::{ENDPOINTS, SOURCES};
 use crate::promise::history::{Ms, SLOT_MS};
-use crate::promise::schedule::Kind;
+use crate::promise::schedule::{Kind, Schedule};
 
 pub(crate) const OTLP_PORT: u16 = 4318;
 pub(crate) const DECISION_WAIT_MS: Ms = 5000;
 pub(crate) const REFRESH_MS: Ms = 2000;
+
+/// The faults that give some members another file than the others.
+pub(crate) const OWN_FILES: [Kind; 3] = [Kind::NoScraper, Kind::NoSharedFiles, Kind::OtherGroups];
+/// The tenant of the first target, in a run with tenants.
+pub(crate) const FAILING_TENANT: &str = "closed";
 
 /// The additions for sums to `discovery.relabel`, to `clustering`, and to `prometheus.scrape`.
 const SUMS: [&str; 3] = [
@@ -41,8 +46,15 @@ pub(crate) struct Configuration {
     release: u64,
     scrape_label: String,
     drops_all: bool,
-    queue_config: &'static str,
+    queue_config: String,
     has_sums: bool,
+    has_tenants: bool,
+    /// True if the targets come from `discovery.file`.
+    pub(crate) has_target_files: bool,
+    /// False if the members load their files without a trial, because these differ on purpose.
+    pub(crate) is_staged: bool,
+    /// The kinds of `OWN_FILES` that apply to this file.
+    pub(crate) differences: Vec<Kind>,
 }
 
 impl Workload {
@@ -59,15 +71,25 @@ impl Workload {
 }
 
 impl Configuration {
-    pub(crate) fn new(workload: Workload) -> Self {
+    pub(crate) fn new(schedule: &Schedule) -> Self {
+        let choice = |kind| {
+            let mut faults = schedule.faults.iter();
+            Some(faults.find(|fault| fault.kind == kind)?.choice)
+        };
+        let small_requests = choice(Kind::SmallRequests)
+            .map(|samples| format!("; queue_config {{ max_samples_per_send = {samples} }}"));
         Configuration {
-            workload,
-            sample_limit: 1000,
+            workload: Workload::of(schedule.seed),
+            sample_limit: 1000 + choice(Kind::LargePage).unwrap_or(0),
             release: 0,
             scrape_label: "all".to_owned(),
             drops_all: false,
-            queue_config: "",
+            queue_config: small_requests.unwrap_or_default(),
             has_sums: false,
+            has_tenants: choice(Kind::FailingTenant).is_some(),
+            has_target_files: choice(Kind::BadTargetFile).is_some(),
+            is_staged: OWN_FILES.into_iter().all(|kind| choice(kind).is_none()),
+            differences: Vec::new(),
         }
     }
 
@@ -83,7 +105,7 @@ impl Configuration {
 
     pub(crate) fn lengthen_batch_wait(&mut self) {
         self.queue_config =
-            r#"; queue_config { batch_send_deadline = "5s"; max_samples_per_send = 1 }"#;
+            r#"; queue_config { batch_send_deadline = "5s"; max_samples_per_send = 1 }"#.to_owned();
     }
 
     /// Divides the targets into services, and adds a counter and a gauge for each.
@@ -99,34 +121,67 @@ impl Configuration {
 
     /// Remote write has its defaults. The other endpoints retry sooner, or their data would be up to 30 s late after an outage.
     pub(crate) fn text(&self) -> String {
+        let parts = [self.scraping(), self.remote_write(), self.other_pipelines()];
+        parts.concat().replace("; ", "\n")
+    }
+
+    fn scraping(&self) -> String {
         let Configuration {
             sample_limit,
             release,
             scrape_label,
-            queue_config,
             ..
         } = self;
+        if self.differences.contains(&Kind::NoScraper) {
+            return String::new();
+        }
+        let [services, mut group_by, sums] = if self.has_sums { SUMS } else { [""; 3] };
+        if self.differences.contains(&Kind::OtherGroups) {
+            group_by = r#"; group_by = ["target"]"#;
+        }
+        let (discovery, place) = match self.has_target_files {
+            true => ("discovery.file", r#"files = ["targets/*.json"]"#.to_owned()),
+            false => (
+                "discovery.http",
+                format!(r#"url = "http://{SOURCES}/targets""#),
+            ),
+        };
+        format!(
+            r#"
+{discovery} "all" {{ {place}; refresh_interval = "{REFRESH_MS}ms" }}
+discovery.relabel "all" {{ targets = {discovery}.all.targets; rule {{ target_label = "release"; replacement = "{release}" }}{services} }}
+prometheus.scrape "{scrape_label}" {{
+  targets = discovery.relabel.all.output; forward_to = [prometheus.relabel.trim.receiver]; job_name = "pages"
+  scrape_interval = "{SLOT_MS}ms"; scrape_timeout = "4s"; sample_limit = {sample_limit}; clustering {{ enabled = true{group_by} }}{sums}
+}}"#
+        )
+    }
+
+    fn remote_write(&self) -> String {
+        let queue_config = &self.queue_config;
         let dropped = if self.drops_all { ".*" } else { "nothing" };
         let mirror = match self.workload {
             Workload::Mirror => ", prometheus.remote_write.mirror.receiver",
             _ => "",
         };
-        let [services, group_by, sums] = if self.has_sums { SUMS } else { [""; 3] };
-        let scraping = format!(
+        let (tenant_rules, tenant_label) = match self.has_tenants {
+            true => (
+                format!(
+                    r#"; rule {{ target_label = "tenant"; replacement = "open" }}
+  rule {{ source_labels = ["target"]; regex = "0"; target_label = "tenant"; replacement = "{FAILING_TENANT}" }}"#
+                ),
+                r#"; tenant_label = "tenant""#,
+            ),
+            false => (String::new(), ""),
+        };
+        format!(
             r#"
-discovery.http "all" {{ url = "http://{SOURCES}/targets"; refresh_interval = "{REFRESH_MS}ms" }}
-discovery.relabel "all" {{ targets = discovery.http.all.targets; rule {{ target_label = "release"; replacement = "{release}" }}{services} }}
-prometheus.scrape "{scrape_label}" {{
-  targets = discovery.relabel.all.output; forward_to = [prometheus.relabel.trim.receiver]; job_name = "pages"
-  scrape_interval = "{SLOT_MS}ms"; scrape_timeout = "4s"; sample_limit = {sample_limit}; clustering {{ enabled = true{group_by} }}{sums}
-}}
 prometheus.relabel "trim" {{
-  forward_to = [prometheus.remote_write.store.receiver{mirror}]; rule {{ source_labels = ["__name__"]; regex = "{dropped}"; action = "drop" }}
+  forward_to = [prometheus.remote_write.store.receiver{mirror}]; rule {{ source_labels = ["__name__"]; regex = "{dropped}"; action = "drop" }}{tenant_rules}
 }}
-prometheus.remote_write "store" {{ endpoint {{ url = "http://{ENDPOINTS}/samples"{queue_config} }}; wal {{ segment_bytes = "1MiB" }} }}
+prometheus.remote_write "store" {{ endpoint {{ url = "http://{ENDPOINTS}/samples"{tenant_label}{queue_config} }}; wal {{ segment_bytes = "1MiB" }} }}
 "#
-        );
-        (scraping + &self.other_pipelines()).replace("; ", "\n")
+        )
     }
 
     fn other_pipelines(&self) -> String {
@@ -150,10 +205,16 @@ prometheus.remote_write "store" {{ endpoint {{ url = "http://{ENDPOINTS}/samples
             }
             _ => String::new(),
         };
-        format!(
+        let mut shared = format!(
             r#"
 local.file_match "shared" {{ path_targets = [{{ __path__ = "{SHARED_GLOB}" }}]; sync_period = "{REFRESH_MS}ms" }}
-loki.source.file "shared" {{ targets = local.file_match.shared.targets; forward_to = [loki.write.store.receiver]; clustering {{ enabled = true }} }}
+loki.source.file "shared" {{ targets = local.file_match.shared.targets; forward_to = [loki.write.store.receiver]; clustering {{ enabled = true }} }}"#
+        );
+        if self.differences.contains(&Kind::NoSharedFiles) {
+            shared.clear();
+        }
+        format!(
+            r#"{shared}
 local.file_match "own" {{ path_targets = [{{ __path__ = "{LOCAL_GLOB}" }}]; sync_period = "{REFRESH_MS}ms" }}
 loki.source.file "own" {{ targets = local.file_match.own.targets; forward_to = [loki.write.store.receiver] }}
 loki.write "store" {{ endpoint {{ url = "http://{ENDPOINTS}/lines"; max_backoff_period = "2s" }}; {line_mirror}; wal {{ segment_bytes = "1MiB" }} }}

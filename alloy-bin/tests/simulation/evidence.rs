@@ -10,6 +10,7 @@ use crate::promise::history::{Item, Ms, Process, Step};
 use crate::promise::run::Run;
 use crate::promise::schedule::Schedule;
 use crate::store::Sample;
+use crate::world::Host;
 
 /// The kinds of items. Each has its own history and its own budgets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,6 +45,12 @@ pub(crate) struct Evidence {
     pub(crate) findings: Vec<String>,
     /// The last log lines of members that have left data behind, while other faults were near.
     pub(crate) excused_exits: Vec<String>,
+    /// The scrapes of the targets that live for a short time, by the times of their births.
+    pub(crate) pod_scrapes: BTreeMap<Ms, Vec<Step>>,
+    /// The requests to a distant store that have overlapped with another one of the same sender and target.
+    pub(crate) parallel_requests: u64,
+    /// The longest time for which a request has waited at a store with a limited capacity.
+    pub(crate) longest_wait_ms: Ms,
     /// The time and the value of the last sum of each series of deltas.
     sums: BTreeMap<u64, (i64, u64)>,
 }
@@ -52,6 +59,7 @@ pub(crate) struct Evidence {
 pub(crate) struct Scrape {
     pub(crate) item: Item,
     pub(crate) step: Step,
+    pub(crate) host: Host,
     /// False if the agent may discard the page, as with a full disk. Then it counts as accepted only when it arrives.
     pub(crate) is_kept: bool,
     /// The error of the agent's clock.

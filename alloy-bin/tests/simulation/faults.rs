@@ -2,6 +2,7 @@
 
 use rand::RngExt as _;
 
+use crate::configuration::OWN_FILES;
 use crate::promise::history::Ms;
 use crate::promise::run::LOOK_MS;
 use crate::promise::schedule::{Fault, Kind, ROLLOUTS};
@@ -74,6 +75,8 @@ impl World {
                 self.note_hit(death, hosts);
                 self.cut_power(hosts[0]);
             }
+            Kind::Unlisted | Kind::BadTargetFile => self.write_target_files(hosts[0]),
+            kind if OWN_FILES.contains(&kind) => self.configure(hosts[0]),
             _ => {}
         }
     }
@@ -118,7 +121,7 @@ impl World {
     }
 
     pub(crate) fn configure(&mut self, host: Host) {
-        self.machines[host].configure(&self.configuration, self.now);
+        self.machines[host].configure(&self.configuration_of(host), self.now);
         self.signal(host, SIGHUP);
     }
 
@@ -128,7 +131,12 @@ impl World {
     }
 
     pub(crate) fn is_current(&self, kind: Kind) -> bool {
-        self.faults.iter().any(|(fault, _)| fault.kind == kind)
+        self.current(kind).is_some()
+    }
+
+    pub(crate) fn current(&self, kind: Kind) -> Option<Fault> {
+        let mut faults = self.faults.iter().map(|(fault, _)| *fault);
+        faults.find(|fault| fault.kind == kind)
     }
 
     pub(crate) fn running(&self) -> Vec<Host> {
@@ -189,6 +197,8 @@ impl World {
             }
             Kind::Stall => self.machines[host].member.as_mut().unwrap().is_stalled = true,
             Kind::WrongClock => self.machines[host].clock_offset_ms = fault.clock_offset_ms(),
+            Kind::Unlisted | Kind::BadTargetFile => self.write_target_files(host),
+            kind if OWN_FILES.contains(&kind) => self.configure(host),
             _ => {}
         }
         host

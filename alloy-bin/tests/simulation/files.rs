@@ -47,6 +47,12 @@ impl Files {
         }
     }
 
+    /// Returns the machine of a local file.
+    pub(crate) fn host_of(&self, key: Key) -> Option<Host> {
+        let (host, _) = self.local.iter().find(|(_, next)| next.key == key)?;
+        Some(*host)
+    }
+
     fn shared_path(&self, key: Key) -> PathBuf {
         self.shared.join(format!("{key}.log"))
     }

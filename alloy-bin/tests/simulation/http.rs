@@ -4,6 +4,8 @@
 pub(crate) struct Message {
     /// The path of a request, or the status of an answer.
     pub(crate) subject: String,
+    /// The value of the header `X-Scope-OrgID`, in lower case.
+    pub(crate) tenant: Option<String>,
     pub(crate) body: Vec<u8>,
 }
 
@@ -21,12 +23,12 @@ impl Message {
         let head = std::str::from_utf8(&received[..head_bytes]).unwrap();
         let lowercase = head.to_ascii_lowercase();
         assert!(!lowercase.contains("chunked"), "{head}");
-        let length = lowercase
-            .lines()
-            .find_map(|line| line.strip_prefix("content-length: "));
+        let header = |name| lowercase.lines().find_map(|line| line.strip_prefix(name));
+        let length = header("content-length: ");
         let end = head_bytes + length.map_or(0, |text| text.parse().unwrap());
         let message = Message {
             subject: head.split(' ').nth(1).unwrap().to_owned(),
+            tenant: header("x-scope-orgid: ").map(str::to_owned),
             body: received.get(head_bytes..end)?.to_vec(),
         };
         received.drain(..end);

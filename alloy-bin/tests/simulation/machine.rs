@@ -67,12 +67,25 @@ impl Machine {
     }
 
     pub(crate) fn configure(&self, configuration: &Configuration, now: Ms) {
-        let draft = self.folder.join("draft");
-        write_at_time(&draft, &configuration.text(), now);
-        fs::rename(draft, self.folder.join("config.alloy")).unwrap();
+        self.replace_file("config.alloy", &configuration.text(), now);
     }
 
-    pub(crate) fn start(&mut self, process: Process, seed: u64, now: Ms) {
+    /// Gives a file in the machine's folder its whole text at once.
+    pub(crate) fn replace_file(&self, name: &str, text: &str, now: Ms) {
+        let (draft, path) = (self.folder.join("draft"), self.folder.join(name));
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        write_at_time(&draft, text, now);
+        fs::rename(draft, path).unwrap();
+    }
+
+    pub(crate) fn start(
+        &mut self,
+        configuration: &Configuration,
+        process: Process,
+        seed: u64,
+        now: Ms,
+    ) {
+        self.configure(configuration, now);
         if !self.has_power {
             self.has_power = true;
             self.boots += 1;
@@ -80,7 +93,7 @@ impl Machine {
             fs::write(self.folder.join("boot_id"), id).unwrap();
         }
         self.member = Some(Member {
-            agent: Agent::start(&self.folder, &self.name, self.address, seed),
+            agent: Agent::start(self, configuration, seed),
             process,
             started: now,
             is_ready: false,

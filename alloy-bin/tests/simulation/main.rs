@@ -15,6 +15,9 @@
 //! | `partial_outages.rs`, `partial_outages.txt` | the runs that are compared with a total outage |
 //! | `healthy_days.rs`, `healthy_days.txt` | the runs in which `alloy doctor` may never fail |
 //! | `sums.rs`, `sums.txt` | the runs in which sums are compared with their raw series |
+//! | `properties.rs`, `freshness.rs` | the runs that need no budget, only even shares, fresh data and a recovery |
+//! | `spreads.txt`, `stores.txt` | their schedules: each fault that moves work in four spreads; the faults of real stores |
+//! | `releases.rs` | the comparison of all listed schedules with the last release |
 //! | `totals.txt` | the totals that the fixed sets may not exceed |
 //! | `rollouts.rs` | the runs that check staged rollouts |
 //!
@@ -42,6 +45,7 @@ mod ending;
 mod evidence;
 mod faults;
 mod files;
+mod freshness;
 mod healthy_days;
 mod http;
 mod machine;
@@ -50,6 +54,8 @@ mod network;
 mod observer;
 mod ordinary_days;
 mod partial_outages;
+mod properties;
+mod releases;
 mod reports;
 mod rollouts;
 mod schedules;
@@ -68,7 +74,7 @@ mod promise {
     pub(crate) mod freshness;
     pub(crate) mod history;
     mod ledger;
-    mod listed;
+    pub(crate) mod listed;
     pub(crate) mod record;
     pub(crate) mod run;
     pub(crate) mod schedule;
@@ -93,6 +99,7 @@ use promise::history::Ms;
 use promise::record::Record;
 use promise::schedule::{END, FAULTS_END, SOURCES_END, Schedule};
 use promise::seeds::Simulation;
+use properties::Properties;
 use targets::learn_offsets;
 use world::World;
 
@@ -154,6 +161,42 @@ fn sums_have_the_increases_of_their_raw_series() {
 }
 
 #[test]
+#[ignore = "takes minutes; .ci/run --full has it"]
+fn spreads_of_a_fault_keep_shares_even_and_healthy_data_fresh() {
+    Properties.check_list(include_str!("spreads.txt"));
+}
+
+#[test]
+fn each_fault_that_moves_work_is_listed_in_four_spreads() {
+    properties::assert_all_spreads(include_str!("spreads.txt"));
+}
+
+#[test]
+#[ignore = "takes a minute; .ci/run has it"]
+fn the_sender_is_steady_at_real_stores() {
+    Properties.check_list(include_str!("stores.txt"));
+}
+
+#[test]
+#[ignore = "needs the agent of the last release in ALLOY_TEST_RELEASED_AGENT; .ci/run --release has it"]
+fn released_agent_does_better_in_no_listed_schedule() {
+    let worse = [
+        releases::compare(|| Agents, include_str!("schedules.txt")),
+        releases::compare(|| OrdinaryDays, include_str!("ordinary_days.txt")),
+        releases::compare(PartialOutages::default, include_str!("partial_outages.txt")),
+        releases::compare(|| sums::Sums, include_str!("sums.txt")),
+        releases::compare(
+            || healthy_days::HealthyDays,
+            include_str!("healthy_days.txt"),
+        ),
+        releases::compare(|| Properties, include_str!("stores.txt")),
+        releases::compare(|| Properties, include_str!("spreads.txt")),
+    ];
+    let worse = worse.concat().join("\n");
+    assert!(worse.is_empty(), "the last release does better:\n{worse}");
+}
+
+#[test]
 fn data_that_always_fails_moves_no_work() {
     learn_offsets();
     let schedule = Schedule::parse(
@@ -169,7 +212,13 @@ fn data_that_always_fails_moves_no_work() {
 
 #[test]
 fn a_rollout_ends_with_one_version_and_doubles_nothing() {
-    rollouts::Rollouts.check_seeds(1..4, rollouts::schedule);
+    rollouts::Rollouts.check_seeds(3..4, rollouts::schedule);
+}
+
+#[test]
+#[ignore = "more seeds; .ci/run has it"]
+fn rollouts_of_new_labels_and_names_double_nothing() {
+    rollouts::Rollouts.check_seeds(1..3, rollouts::schedule);
 }
 
 #[test]

@@ -30,6 +30,7 @@ impl Simulation for OrdinaryDays {
         let mut verdict = judge(&world.evidence, rules);
         check_single_scrapes(&world.evidence, &mut verdict);
         check_no_reported_loss(&world.evidence, &mut verdict);
+        check_parallel_requests(&world.evidence, schedule, &mut verdict);
         world.save_trace(schedule, &verdict);
         verdict
     }
@@ -155,6 +156,17 @@ fn check_no_reported_loss(evidence: &Evidence, verdict: &mut Verdict) {
             verdict.violations.push(violation);
         }
     }
+}
+
+/// Demands that a day with a distant store has had parallel requests, or it would not test them.
+fn check_parallel_requests(evidence: &Evidence, schedule: &Schedule, verdict: &mut Verdict) {
+    let mut faults = schedule.faults.iter();
+    if faults.any(|fault| fault.kind == Kind::DistantStore) && evidence.parallel_requests == 0 {
+        let violation = "Serial: no target has had two requests at a time".to_owned();
+        verdict.violations.push(violation);
+    }
+    let totals = &mut verdict.totals;
+    totals.add("parallel requests", evidence.parallel_requests, 0);
 }
 
 fn deaths(run: &Run) -> impl Iterator<Item = &Hit> {

@@ -2,14 +2,26 @@
 
 use rand::RngExt as _;
 
+use crate::configuration::FAILING_TENANT;
 use crate::evidence::Stream;
 use crate::http::{Answer, Message};
 use crate::network::SOURCES;
-use crate::promise::history::{Item, Process, Step};
+use crate::promise::history::{Item, Ms, Process, Step};
 use crate::promise::run::{SLOW_ANSWER_MS, SLOW_SENDER_MS};
 use crate::promise::schedule::Kind;
 use crate::wire::{Packet, PacketKind};
 use crate::world::{Event, Host, World};
+
+/// A request to an endpoint.
+pub(crate) struct Visit {
+    host: Host,
+    by: Process,
+    request: Message,
+    /// The last packet of the request.
+    packet: Packet,
+    /// The time that the answer takes from a distant store.
+    way_back_ms: Ms,
+}
 
 impl World {
     pub(crate) fn handle_server_packet(&mut self, (host, by): (Host, Process), packet: Packet) {
@@ -29,21 +41,54 @@ impl World {
                         let answer = self.serve_source(host, step, &request.subject);
                         self.send(None, with_answer(&packet, &answer));
                     }
-                    _ => self.serve_endpoint(host, step, &request, &packet),
+                    _ => self.begin_visit(Visit {
+                        host,
+                        by,
+                        request,
+                        packet,
+                        way_back_ms: 0,
+                    }),
                 }
             }
             PacketKind::SynAck | PacketKind::Datagram => unreachable!("a server only listens"),
         }
     }
 
-    fn serve_endpoint(&mut self, host: Host, step: Step, request: &Message, packet: &Packet) {
+    /// Serves a request at once, unless the store is distant or busy.
+    fn begin_visit(&mut self, mut visit: Visit) {
+        if visit.request.subject != "/samples" || self.is_current(Kind::Outage) {
+            return self.serve_endpoint(&visit);
+        }
+        let mut arrival = self.now;
+        if let Some(distance) = self.current(Kind::DistantStore) {
+            visit.way_back_ms = self.random.random_range(0..distance.choice);
+            arrival += distance.choice - visit.way_back_ms;
+            self.note_request(visit.by, &visit.request.body, distance.choice);
+        }
+        if let Some(capacity) = self.current(Kind::LimitedStore) {
+            self.store_free_at = self.store_free_at.max(arrival) + 1000 / capacity.choice;
+            let wait_ms = self.store_free_at - arrival;
+            self.evidence.longest_wait_ms = self.evidence.longest_wait_ms.max(wait_ms);
+            arrival += wait_ms;
+        }
+        match arrival - self.now {
+            0 => self.serve_endpoint(&visit),
+            delay => self.after(delay, Event::Visit(visit)),
+        }
+    }
+
+    pub(crate) fn serve_endpoint(&mut self, visit: &Visit) {
+        let (host, request, packet) = (visit.host, &visit.request, &visit.packet);
+        let step = Step {
+            at: self.now,
+            by: visit.by,
+        };
         let can_fail = !request.subject.starts_with("/mirror");
         let has = |kind| can_fail && self.is_current(kind);
-        let (is_away, is_flaky) = (has(Kind::Outage), has(Kind::FlakyEndpoint));
         let (is_slow, loses_answers) = (has(Kind::SlowEndpoint), has(Kind::LostAnswers));
-        let (answer, spans) = match is_away || is_flaky && self.random.random_bool(0.5) {
-            true => (Answer::text(503, "unavailable"), Vec::new()),
-            false => self.receive(step, request),
+        let (answer, spans) = match can_fail.then(|| self.failure(visit)).flatten() {
+            Some(failure) => (failure, Vec::new()),
+            None => self.receive(step, request),
         };
         let is_answer_lost = loses_answers && self.random.random_bool(0.2);
         self.trace(format_args!(
@@ -73,7 +118,25 @@ impl World {
             true => packet.reply(PacketKind::Reset),
             false => with_answer(packet, &answer),
         };
-        self.after(delay, Event::Answer(reply));
+        self.after(delay + visit.way_back_ms, Event::Answer(reply));
+    }
+
+    /// Returns the answer to a request that a fault keeps from being stored.
+    fn failure(&mut self, visit: &Visit) -> Option<Answer> {
+        let error_percent = self.current(Kind::RareErrors).map(|fault| fault.choice);
+        if self.is_current(Kind::Outage)
+            || self.is_current(Kind::FlakyEndpoint) && self.random.random_bool(0.5)
+            || error_percent.is_some_and(|percent| self.random.random_range(0..100) < percent)
+        {
+            return Some(Answer::text(503, "unavailable"));
+        }
+        // Snappy makes one byte of an empty message.
+        if self.has_fault(visit.host, &[Kind::FailingGateway]) && visit.request.body.len() > 1 {
+            return Some(Answer::text(500, "no ingester can be reached"));
+        }
+        let is_closed = visit.request.tenant.as_deref() == Some(FAILING_TENANT);
+        (is_closed && self.is_current(Kind::FailingTenant))
+            .then(|| Answer::text(429, "ingestion rate limit exceeded"))
     }
 
     /// Returns the answer, and the stored spans, which are the only items that an endpoint would store again.

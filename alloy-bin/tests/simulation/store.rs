@@ -1,7 +1,8 @@
 //! [`Store`]: an endpoint for remote write. Like Prometheus with its defaults, it refuses a whole request for one sample that
-//! is older than the newest of its series, or that has the same time and another value.
+//! is older than the newest of its series, that has the same time and another value, or that is more than an hour older than the
+//! newest of all.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use alloy_cluster::Key;
 use alloy_testing::messages::WriteRequest;
@@ -9,7 +10,7 @@ use prost::Message as _;
 
 use crate::evidence::Stream;
 use crate::http::Answer;
-use crate::promise::history::{Ms, Step};
+use crate::promise::history::{Ms, Process, Step};
 use crate::promise::schedule::Kind;
 use crate::wire::EPOCH_MS;
 use crate::world::World;
@@ -17,9 +18,18 @@ use crate::world::World;
 /// The bits of Prometheus' staleness marker.
 const STALE: u64 = 0x7ff0_0000_0000_0002;
 
-/// The newest sample of each series, as its time and the bits of its value.
+/// Prometheus takes samples that are up to this much older than its newest one.
+const AGE_LIMIT_MS: i64 = 3_600_000;
+
 #[derive(Default)]
-pub(crate) struct Store(BTreeMap<Series, (i64, u64)>);
+pub(crate) struct Store {
+    /// The newest sample of each series, as its time and the bits of its value.
+    newest: BTreeMap<Series, (i64, u64)>,
+    /// The time of the newest sample of all.
+    head_ms: i64,
+    /// The requests that a distant store has not answered: the time of the answer, the sender and the targets.
+    unanswered: Vec<(Ms, Process, BTreeSet<Key>)>,
+}
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Series {
@@ -49,7 +59,7 @@ impl Sample {
 
 impl Store {
     pub(crate) fn newest_up(&self, key: Key) -> Option<Ms> {
-        let mut all = self.0.iter();
+        let mut all = self.newest.iter();
         let (_, (time_ms, _)) =
             all.find(|(series, _)| series.name == "up" && series.target == Some(key))?;
         Some(*time_ms as Ms)
@@ -61,7 +71,10 @@ impl Store {
             if sample.series.name == "invalid" {
                 return Err("label name \"number\" is not unique: invalid sample");
             }
-            match self.0.get(&sample.series) {
+            if sample.time_ms < self.head_ms - AGE_LIMIT_MS {
+                return Err("out of bounds");
+            }
+            match self.newest.get(&sample.series) {
                 Some((newest, _)) if sample.time_ms < *newest => return Err("out of order sample"),
                 Some((newest, bits)) if sample.time_ms == *newest && sample.bits != *bits => {
                     return Err("duplicate sample for timestamp");
@@ -73,11 +86,12 @@ impl Store {
         let mut new = Vec::new();
         for sample in samples {
             if self
-                .0
+                .newest
                 .get(&sample.series)
                 .is_none_or(|(newest, _)| *newest < sample.time_ms)
             {
-                self.0
+                self.head_ms = self.head_ms.max(sample.time_ms);
+                self.newest
                     .insert(sample.series.clone(), (sample.time_ms, sample.bits));
                 new.push(sample.clone());
             }
@@ -87,6 +101,18 @@ impl Store {
 }
 
 impl World {
+    /// Counts a request to a distant store as parallel if its sender still waits for another one with the same target.
+    pub(crate) fn note_request(&mut self, by: Process, body: &[u8], round_trip_ms: Ms) {
+        let targets =
+            BTreeSet::from_iter(decode(body).iter().flat_map(|sample| sample.series.target));
+        let unanswered = &mut self.store.unanswered;
+        unanswered.retain(|(answer_at, ..)| *answer_at > self.now);
+        let mut own = unanswered.iter().filter(|(_, sender, _)| *sender == by);
+        let is_parallel = own.any(|(.., others)| !others.is_disjoint(&targets));
+        self.evidence.parallel_requests += u64::from(is_parallel);
+        unanswered.push((self.now + round_trip_ms, by, targets));
+    }
+
     pub(crate) fn receive_samples(&mut self, stream: Stream, step: Step, body: &[u8]) -> Answer {
         let samples = decode(body);
         let mut targets = samples.iter().filter_map(|sample| sample.series.target);

@@ -1,6 +1,7 @@
 //! Discovery and the targets. A page has the number of its answer, and a series that is replaced every few slots.
 
 use std::collections::BTreeMap;
+use std::fmt::Write as _;
 use std::sync::{LazyLock, OnceLock};
 
 use alloy_bin::scraping::Slots;
@@ -21,6 +22,9 @@ const GENERATION_SLOTS: u64 = 4;
 pub(crate) const GROUP_MS: Ms = 500;
 /// The time in which an agent notices that a disk has room again, or that its network is back.
 const RETRY_MS: Ms = 2500;
+
+/// The life of a target that comes and goes. One begins each second.
+pub(crate) const POD_LIFE_MS: Ms = 20_000;
 
 /// The time of each target's first slot.
 static OFFSETS: OnceLock<Vec<Ms>> = OnceLock::new();
@@ -91,6 +95,11 @@ pub(crate) fn generation(item: Item) -> u64 {
 
 impl World {
     pub(crate) fn serve_source(&mut self, host: Host, step: Step, path: &str) -> Answer {
+        if let Some(birth) = path.strip_prefix("/pod/") {
+            let scrapes = self.evidence.pod_scrapes.entry(birth.parse().unwrap());
+            scrapes.or_default().push(step);
+            return Answer::text(200, "");
+        }
         match path.strip_prefix("/page/") {
             Some(key) => self.serve_page(host, step, key.parse().unwrap()),
             None if self.is_current(Kind::DiscoveryAway) => Answer::text(503, "unavailable"),
@@ -98,8 +107,32 @@ impl World {
         }
     }
 
+    /// Writes the two files of `discovery.file`, in a run that has them.
+    pub(crate) fn write_target_files(&mut self, host: Host) {
+        if !self.configuration.has_target_files {
+            return;
+        }
+        let targets = self.list_targets(host).body;
+        let is_bad = self.has_fault(host, &[Kind::BadTargetFile]);
+        let machine = &self.machines[host];
+        machine.replace_file("targets/all.json", &targets, self.now);
+        machine.replace_file(
+            "targets/other.json",
+            if is_bad { "[{" } else { "[]" },
+            self.now,
+        );
+    }
+
     fn list_targets(&mut self, host: Host) -> Answer {
         let mut groups = Vec::new();
+        if let Some(churn) = self.current(Kind::Churn) {
+            let births = (churn.at..=self.now).step_by(1000);
+            for birth in births.filter(|birth| self.now < birth + POD_LIFE_MS) {
+                let labels = json!({"__metrics_path__": format!("/pod/{birth}"), "target": birth.to_string()});
+                groups.push(json!({"targets": [format!("{SOURCES}:80")], "labels": labels}));
+                self.evidence.pod_scrapes.entry(birth).or_default();
+            }
+        }
         for key in 0..TARGETS {
             let last = self.evidence.run(Stream::Samples).history.marker(key);
             let has_ended = last.is_some_and(|last| removal(last) <= self.now);
@@ -138,6 +171,7 @@ impl World {
         let number = self.evidence.note_scrape(Scrape {
             item,
             step,
+            host,
             is_kept: !self.may_discard(host, step, item),
             clock_offset_ms: self.machines[host].clock_offset_ms,
         });
@@ -149,6 +183,11 @@ impl World {
         );
         if key == 0 && self.is_current(Kind::BadSeries) {
             page.push_str("invalid 1\n");
+        }
+        if let Some(large) = self.current(Kind::LargePage).filter(|_| key == 0) {
+            for number in 0..large.choice {
+                writeln!(page, "further{{number=\"{number}\"}} 1").unwrap();
+            }
         }
         Answer::text(200, page)
     }

@@ -11,7 +11,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use tempfile::TempDir;
 
 use crate::clients::{Call, Push};
-use crate::configuration::{Configuration, Workload};
+use crate::configuration::{Configuration, OWN_FILES, Workload};
 use crate::evidence::Evidence;
 use crate::files::Files;
 use crate::machine::Machine;
@@ -19,6 +19,7 @@ use crate::network::{Direction, Flight};
 use crate::promise::history::{Ms, ROW_MS, TARGETS};
 use crate::promise::run::{LOOK_MS, SLOW_SENDER_MS};
 use crate::promise::schedule::{Fault, Kind, Schedule};
+use crate::servers::Visit;
 use crate::store::Store;
 use crate::wire::{Packet, PacketKind, Step};
 
@@ -27,6 +28,9 @@ pub(crate) use crate::promise::run::Host;
 /// A timer fires up to so much later, together with all that are due by then. That halves the number of steps. The agent
 /// counts a scrape as late from 50 ms on.
 const TIMER_SLACK_MS: Ms = 40;
+
+/// The times that a slow sync takes. It changes with each sixth second.
+const SLOW_SYNCS_MS: [Ms; 5] = [3000, 6000, 2000, 5000, 4000];
 
 pub(crate) enum Event {
     Begin(Fault),
@@ -40,6 +44,8 @@ pub(crate) enum Event {
         packet: Packet,
     },
     Arrival(Direction),
+    /// An endpoint handles a request that has been on its way, or has waited for its turn.
+    Visit(Visit),
     /// A server sends a packet that it has held back.
     Answer(Packet),
     /// A machine gets the newest configuration.
@@ -75,6 +81,8 @@ pub(crate) struct World {
     pub(crate) diagnosis: Vec<u8>,
     pub(crate) store: Store,
     pub(crate) mirror: Store,
+    /// The time at which a store with a limited capacity has handled all requests that wait.
+    pub(crate) store_free_at: Ms,
     pub(crate) files: Files,
     pub(crate) evidence: Evidence,
     /// The hash of the times and addresses of all packets.
@@ -104,7 +112,7 @@ impl World {
             now: 0,
             machines: Vec::new(),
             faults: Vec::new(),
-            configuration: Configuration::new(workload),
+            configuration: Configuration::new(schedule),
             has_targets: true,
             cached_addresses: Vec::new(),
             random: StdRng::seed_from_u64(schedule.seed),
@@ -116,6 +124,7 @@ impl World {
             diagnosis: Vec::new(),
             store: Store::default(),
             mirror: Store::default(),
+            store_free_at: 0,
             files: Files::new(folder.path()),
             evidence: Evidence::new(workload, schedule),
             digest: DefaultHasher::new(),
@@ -175,12 +184,26 @@ impl World {
 
     pub(crate) fn start(&mut self, host: Host) {
         self.processes += 1;
-        let machine = &mut self.machines[host];
-        machine.configure(&self.configuration, self.now);
-        machine.start(self.processes, self.random.random(), self.now);
+        self.write_target_files(host);
+        let configuration = self.configuration_of(host);
+        self.machines[host].start(
+            &configuration,
+            self.processes,
+            self.random.random(),
+            self.now,
+        );
         let process = self.processes;
         self.trace(format_args!("m{host} starts as process {process}"));
         self.step(host);
+    }
+
+    pub(crate) fn configuration_of(&self, host: Host) -> Configuration {
+        let mut configuration = self.configuration.clone();
+        let kinds = OWN_FILES.into_iter();
+        configuration.differences = kinds
+            .filter(|kind| self.has_fault(host, &[*kind]))
+            .collect();
+        configuration
     }
 
     /// Gives packets to a machine. Its kernel refuses connections while no process runs.
@@ -242,12 +265,19 @@ impl World {
     }
 
     pub(crate) fn next_step(&self, host: Host) -> Step {
-        let is_slow = self.has_fault(host, &[Kind::SlowDisk]);
+        let sync_ms = if self.has_fault(host, &[Kind::SlowDisk]) {
+            SLOW_SENDER_MS
+        } else if self.has_fault(host, &[Kind::SlowSyncs]) {
+            SLOW_SYNCS_MS[(self.now as usize / 6000 + host) % SLOW_SYNCS_MS.len()]
+        } else {
+            0
+        };
         Step {
             now_ms: self.now,
             clock_offset_ms: self.machines[host].clock_offset_ms,
-            sync_ms: if is_slow { SLOW_SENDER_MS } else { 0 },
-            is_disk_full: self.has_fault(host, &[Kind::FullDisk]),
+            sync_ms,
+            is_disk_full: self.has_fault(host, &[Kind::FullDisk, Kind::FullVolume]),
+            are_segments_full: self.has_fault(host, &[Kind::FullDisk]),
             is_disk_hanging: self.has_fault(host, &[Kind::HangingDisk]),
             members: self.addresses_in_dns(),
             ..Step::default()
@@ -297,6 +327,7 @@ impl World {
             }
             Event::Datagram { .. } => {}
             Event::Arrival(direction) => self.handle_arrival(direction),
+            Event::Visit(visit) => self.serve_endpoint(&visit),
             Event::Answer(packet) => self.send(None, packet),
             Event::Configure(host) => self.configure(host),
             Event::Roll(fault, hosts) => self.roll(fault, hosts),

@@ -22,11 +22,14 @@ pub(crate) struct Listed {
 
 impl Listed {
     /// Reads schedules that have empty lines between them. Panics at a text that is no schedule.
+    /// With `PROMISE_MATCH`, only the schedules that have this text count.
     pub(crate) fn parse_all(list: &str) -> Vec<Listed> {
+        let wanted = std::env::var("PROMISE_MATCH").unwrap_or_default();
         let list = list.replace('\r', "");
         let texts = list.trim().split("\n\n");
         texts
             .filter(|text| !text.lines().all(|line| line.starts_with('#')))
+            .filter(|text| text.contains(&wanted))
             .map(|text| Self::parse(text).unwrap_or_else(|| panic!("this is no schedule:\n{text}")))
             .collect()
     }

@@ -11,7 +11,12 @@ use std::sync::Mutex;
 use super::checker::Totals;
 
 /// The variables with which a run is not that of the fixed sets.
-const OTHER_RUNS: [&str; 3] = ["PROMISE_SEEDS", "PROMISE_SCHEDULES", "PROMISE_SHARED_TICKS"];
+const OTHER_RUNS: [&str; 4] = [
+    "PROMISE_SEEDS",
+    "PROMISE_SCHEDULES",
+    "PROMISE_MATCH",
+    "PROMISE_SHARED_TICKS",
+];
 const REWRITE: &str = "PROMISE_RECORD";
 
 /// The totals that are recorded, each with the endings of the names that it adds up.
@@ -87,7 +92,7 @@ impl Record {
     }
 }
 
-fn sums(sets: &[Totals]) -> [(&'static str, u64); 4] {
+pub(crate) fn sums(sets: &[Totals]) -> [(&'static str, u64); 4] {
     SUMS.map(|(name, endings)| (name, sum(sets, endings)))
 }
 

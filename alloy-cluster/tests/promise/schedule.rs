@@ -92,6 +92,20 @@ pub(crate) enum Kind {
     Leave,
     /// The writes and syncs of a member return only at the end of the fault.
     HangingDisk,
+    /// Each sync of a member takes 2 to 6 s.
+    SlowSyncs,
+    /// Other files fill the volume of a member. Its WALs still have room in their segments.
+    FullVolume,
+    /// The gateway of a member answers 500 to the requests with data, and 204 to empty ones.
+    FailingGateway,
+    /// One of a member's two files of `discovery.file` has a syntax error.
+    BadTargetFile,
+    /// The configuration of a member lacks the component that scrapes.
+    NoScraper,
+    /// The configuration of a member lacks the component that reads the shared files.
+    NoSharedFiles,
+    /// The configuration of a member has another `group_by`.
+    OtherGroups,
     /// Discovery fails for all members.
     DiscoveryAway,
     /// The page of one target has a series that the endpoint refuses.
@@ -116,10 +130,24 @@ pub(crate) enum Kind {
     RollingReplacement,
     /// Members that start from now on have a `batch_send_deadline` of 5 s, and requests that fill up at once, as on a busy agent.
     LongBatchWait,
+    /// A request has at most `choice` samples, in the whole run.
+    SmallRequests,
+    /// The page of the first target has `choice` further series.
+    LargePage,
+    /// Discovery lists further targets that live for 20 s, and a new one each second.
+    Churn,
+    /// A request with samples takes `choice` ms. The store handles it at a random moment of that time.
+    DistantStore,
+    /// The store handles `choice` requests in a second, one after the other.
+    LimitedStore,
+    /// The store answers 503 to `choice` requests of a hundred.
+    RareErrors,
+    /// The first target has its own tenant in the whole run. The store answers that tenant with 429 during the fault.
+    FailingTenant,
 }
 
-/// The kinds that no seed chooses.
-const LISTED_ONLY: [Kind; 8] = [
+/// The kinds that no seed of the library chooses.
+const LISTED_ONLY: [Kind; 22] = [
     Kind::FailingStream,
     Kind::Leave,
     Kind::HangingDisk,
@@ -128,6 +156,20 @@ const LISTED_ONLY: [Kind; 8] = [
     Kind::RollingRestart,
     Kind::RollingReplacement,
     Kind::LongBatchWait,
+    Kind::SlowSyncs,
+    Kind::FullVolume,
+    Kind::FailingGateway,
+    Kind::BadTargetFile,
+    Kind::NoScraper,
+    Kind::NoSharedFiles,
+    Kind::OtherGroups,
+    Kind::SmallRequests,
+    Kind::LargePage,
+    Kind::Churn,
+    Kind::DistantStore,
+    Kind::LimitedStore,
+    Kind::RareErrors,
+    Kind::FailingTenant,
 ];
 
 pub(crate) const ROLLOUTS: [Kind; 4] = [

@@ -27,6 +27,7 @@ pub(crate) struct Process {
     pub(crate) members: Vec<Ipv4Addr>,
     pub(crate) sync_ms: u64,
     pub(crate) is_disk_full: bool,
+    pub(crate) are_segments_full: bool,
     pub(crate) is_disk_hanging: bool,
     signal: i32,
     steps: BufReader<Control>,
@@ -103,6 +104,7 @@ impl Process {
             members: Vec::new(),
             sync_ms: 0,
             is_disk_full: false,
+            are_segments_full: false,
             is_disk_hanging: false,
             signal: 0,
             steps: BufReader::new(Control),
@@ -133,6 +135,7 @@ impl Process {
         self.members = step.members;
         self.sync_ms = step.sync_ms;
         self.is_disk_full = step.is_disk_full;
+        self.are_segments_full = step.are_segments_full;
         self.is_disk_hanging = step.is_disk_hanging;
         self.signal = step.signal;
         for packet in step.packets {

@@ -43,7 +43,10 @@ pub(crate) struct Step {
     pub(crate) clock_offset_ms: i64,
     /// The time that each sync takes.
     pub(crate) sync_ms: u64,
+    /// True if no file can grow.
     pub(crate) is_disk_full: bool,
+    /// True if the segments of a WAL take no further record.
+    pub(crate) are_segments_full: bool,
     /// True if writes and syncs do not return.
     pub(crate) is_disk_hanging: bool,
     /// True if the process takes back its unsynced writes and ends.
@@ -85,6 +88,7 @@ impl Step {
         message.put_i64(self.clock_offset_ms);
         message.put_u64(self.sync_ms);
         message.put_u8(self.is_disk_full.into());
+        message.put_u8(self.are_segments_full.into());
         message.put_u8(self.is_disk_hanging.into());
         message.put_u8(self.loses_power.into());
         message.put_i32(self.signal);
@@ -103,6 +107,7 @@ impl Step {
             clock_offset_ms: rest.get_i64(),
             sync_ms: rest.get_u64(),
             is_disk_full: rest.get_u8() == 1,
+            are_segments_full: rest.get_u8() == 1,
             is_disk_hanging: rest.get_u8() == 1,
             loses_power: rest.get_u8() == 1,
             signal: rest.get_i32(),

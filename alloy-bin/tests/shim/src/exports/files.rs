@@ -82,7 +82,7 @@ unsafe extern "C" fn pwrite64(fd: c_int, data: *const u8, bytes: usize, offset: 
     unsafe { system_call!(libc::SYS_pwrite64, fd, data, bytes, offset) as isize }
 }
 
-/// Returns false if the disk is full, and the write needs room. A segment of the WAL has room only for its header then.
+/// Returns false if the disk is full, and the write needs room. A full segment of the WAL has room only for its header.
 fn admit_write(fd: c_int, offset: Option<u64>, bytes: usize) -> bool {
     let Some(facts) = kernel::file_facts(fd) else {
         return true;
@@ -90,8 +90,8 @@ fn admit_write(fd: c_int, offset: Option<u64>, bytes: usize) -> bool {
     wait_while_hanging();
     let mut process = process();
     let offset = offset.unwrap_or_else(|| kernel::write_offset(fd, facts));
-    if process.is_disk_full && (offset + bytes as u64 > facts.bytes || offset > 0 && is_segment(fd))
-    {
+    let cannot_grow = process.is_disk_full && offset + bytes as u64 > facts.bytes;
+    if cannot_grow || process.are_segments_full && offset > 0 && is_segment(fd) {
         return false;
     }
     process.unsynced.note_write(fd, facts, offset, bytes);

@@ -1,0 +1,200 @@
+//! [`Properties`]: runs that need no budget. They demand three properties:
+//!
+//! 1. While a fault that all members share lasts, no member has more than 1.5 times its share.
+//! 2. Data whose own path is healthy stays fresh (`freshness.rs`).
+//! 3. At the end, which is a minute after the last fault, shares, freshness and the problems are as before.
+//!
+//! In all runs, a new target is scraped by one member, and the store is not crowded. While only the store has faults, it also gets
+//! every scrape.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::evidence::{Evidence, Stream};
+use crate::freshness::{self, FRESH_MS, relief_ms};
+use crate::promise::checker::Verdict;
+use crate::promise::history::{Ms, SLOT_MS, TARGETS};
+use crate::promise::listed::Listed;
+use crate::promise::schedule::{FAULTS_BEGIN, Fault, Kind, Schedule};
+use crate::promise::seeds::Simulation;
+use crate::targets::{POD_LIFE_MS, learn_offsets};
+use crate::world::{Host, World};
+
+/// The faults that can move work, or that have done so by mistake.
+const MOVING: [Kind; 16] = [
+    Kind::NoEndpoint,
+    Kind::FailingGateway,
+    Kind::SlowSender,
+    Kind::FullDisk,
+    Kind::FullVolume,
+    Kind::HangingDisk,
+    Kind::SlowDisk,
+    Kind::SlowSyncs,
+    Kind::Unlisted,
+    Kind::BadTargetFile,
+    Kind::NoScraper,
+    Kind::NoSharedFiles,
+    Kind::OtherGroups,
+    Kind::Kill,
+    Kind::Stall,
+    Kind::CutOff,
+];
+/// The longest time for which a request may wait at a store with a limited capacity, as that of another client would.
+const WAIT_MS_MAX: Ms = 2000;
+
+pub(crate) struct Properties;
+
+/// The number of targets that each member has scraped last.
+type Shares = BTreeMap<Host, u64>;
+
+impl Simulation for Properties {
+    fn verdict(&self, schedule: &Schedule) -> Verdict {
+        let world = simulate(schedule);
+        let mut verdict = Verdict::default();
+        verdict.violations.extend(world.evidence.findings.clone());
+        check_shares(&world.evidence, schedule, &mut verdict);
+        freshness::check(&world, schedule, &mut verdict);
+        check_pods(&world.evidence, &mut verdict);
+        check_store(&world.evidence, schedule, &mut verdict);
+        world.save_trace(schedule, &verdict);
+        verdict
+    }
+
+    fn trace(&self, schedule: &Schedule) {
+        print!("{}", simulate(schedule).trace);
+    }
+}
+
+/// Panics unless each fault that can move work hits one member, two of three, all at once, and all one after another.
+pub(crate) fn assert_all_spreads(list: &str) {
+    let all = Listed::parse_all(list);
+    for kind in MOVING {
+        let mut spreads = BTreeSet::new();
+        for listed in &all {
+            let faults = of_kind(&listed.schedule, kind);
+            let is_at_once = faults.iter().all(|fault| fault.at == faults[0].at);
+            spreads.insert((faults.len(), is_at_once));
+        }
+        for spread in [(1, true), (2, true), (3, true), (3, false)] {
+            assert!(spreads.contains(&spread), "{kind:?} lacks {spread:?}");
+        }
+    }
+}
+
+fn simulate(schedule: &Schedule) -> World {
+    learn_offsets();
+    let mut world = World::new(schedule);
+    // No target ends, so that the shares stay comparable.
+    world.evidence.run(Stream::Samples).history.markers.clear();
+    world.run_until(schedule.sources_end);
+    if !world.is_current(Kind::FailingTenant) {
+        world.check_problems();
+    }
+    world.finish();
+    world
+}
+
+fn check_shares(evidence: &Evidence, schedule: &Schedule, verdict: &mut Verdict) {
+    let before = shares(evidence, FAULTS_BEGIN);
+    let after = shares(evidence, schedule.sources_end);
+    // The balancer can make the shares more even than they were.
+    let range = before.values().min()..=before.values().max();
+    let is_as_even = after.values().all(|count| range.contains(&Some(count)));
+    if !is_as_even || after.values().sum::<u64>() != TARGETS {
+        let violation = format!("Shares: {after:?} in the end, but {before:?} before");
+        verdict.violations.push(violation);
+    }
+    let even = TARGETS / schedule.members as u64;
+    for at in MOVING
+        .into_iter()
+        .flat_map(|kind| shared_times(schedule, kind))
+    {
+        let now = shares(evidence, at);
+        let share = |host| before.get(host).map_or(even, |count| even.max(*count));
+        if now.iter().any(|(host, count)| 2 * count > 3 * share(host)) {
+            let violation = format!("Uneven: {now:?} at {at}, but {before:?} before");
+            return verdict.violations.push(violation);
+        }
+    }
+}
+
+/// Returns the moments at which all members have a fault. If it has reached them in turn, the last one has had the time to notice.
+fn shared_times(schedule: &Schedule, kind: Kind) -> Vec<Ms> {
+    let faults = of_kind(schedule, kind);
+    // Each side of a split collects everything.
+    if faults.len() < schedule.members || kind == Kind::CutOff {
+        return Vec::new();
+    }
+    let last = faults[faults.len() - 1].at;
+    let notice_ms = relief_ms(kind).filter(|_| faults[0].at < last);
+    let begin = last + notice_ms.map_or(0, |ms| ms + SLOT_MS);
+    let end = faults.iter().map(Fault::end).min().unwrap();
+    (begin..end).step_by(1000).collect()
+}
+
+/// Counts the targets of each member in the slot before this time.
+fn shares(evidence: &Evidence, at: Ms) -> Shares {
+    let mut owners = BTreeMap::new();
+    for scrape in &evidence.scrapes {
+        if (at - SLOT_MS - 500..at).contains(&scrape.step.at) {
+            owners.insert(scrape.item.key, scrape.host);
+        }
+    }
+    let mut shares = Shares::new();
+    for host in owners.into_values() {
+        *shares.entry(host).or_default() += 1;
+    }
+    shares
+}
+
+/// Demands that each target that comes and goes is scraped, and no slot by two members.
+fn check_pods(evidence: &Evidence, verdict: &mut Verdict) {
+    let last = evidence.pod_scrapes.keys().last().copied().unwrap_or(0);
+    for (birth, scrapes) in evidence
+        .pod_scrapes
+        .range(..last.saturating_sub(POD_LIFE_MS))
+    {
+        let is_missed = scrapes.is_empty();
+        let mut pairs = scrapes.windows(2);
+        let is_doubled =
+            pairs.any(|pair| pair[1].at - pair[0].at < SLOT_MS / 5 && pair[0].by != pair[1].by);
+        for (name, is_so) in [("Pods Missed", is_missed), ("Pods Doubled", is_doubled)] {
+            verdict.totals.add(name, is_so.into(), 0);
+            if is_so {
+                let violation = format!("{name}: the target of {birth} has {scrapes:?}");
+                verdict.violations.push(violation);
+            }
+        }
+    }
+}
+
+fn check_store(evidence: &Evidence, schedule: &Schedule, verdict: &mut Verdict) {
+    let wait_ms = evidence.longest_wait_ms;
+    if wait_ms > WAIT_MS_MAX {
+        let violation = format!("Crowded: a request has waited for {wait_ms} ms at the store");
+        verdict.violations.push(violation);
+    }
+    // A single member keeps its WAL through a kill. Otherwise, the faults of members have budgets for lost scrapes.
+    let mut kinds = schedule.faults.iter().map(|fault| fault.kind);
+    let may_lose = schedule.members > 1 && kinds.any(|kind| relief_ms(kind).is_some());
+    if let Some((step, sample)) = evidence.refused.first().filter(|_| !may_lose) {
+        let violation = format!("Refused: {sample:?} in {step:?}");
+        verdict.violations.push(violation);
+    }
+    let has_tenants = !of_kind(schedule, Kind::FailingTenant).is_empty();
+    for (item, life) in &evidence.runs[&Stream::Samples].history.items {
+        let is_due = life.accepted[0].at + FRESH_MS < schedule.sources_end;
+        // A tenant that fails may pay for that.
+        if !is_due || !life.stored.is_empty() || has_tenants && item.key == 0 {
+            continue;
+        }
+        verdict.totals.add("Samples Lost", 1, 0);
+        if !may_lose {
+            verdict.violations.push(format!("Lost: {item:?}, {life:?}"));
+        }
+    }
+}
+
+fn of_kind(schedule: &Schedule, kind: Kind) -> Vec<Fault> {
+    let faults = schedule.faults.iter().copied();
+    faults.filter(|fault| fault.kind == kind).collect()
+}
