@@ -138,7 +138,7 @@ impl crate::Outbox {
         [("2xx", &seconds.taken), ("error", &seconds.failed)]
     }
 
-    /// Returns the number of requests that are in flight for a backlog, and the usual time for a request.
+    /// Returns the number of requests that are in flight beyond one for each lane, and the usual time for a request.
     #[doc(hidden)]
     pub fn extra_requests(&self) -> (usize, Duration) {
         let extra = lock(&self.sender.delivery.client.extra);

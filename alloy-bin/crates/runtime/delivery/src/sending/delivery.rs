@@ -27,7 +27,7 @@ use crate::settings::policy::Protocol;
 use crate::wal::endpoint_log::{EndpointLog, now_ms};
 use crate::wal::set_aside::Level;
 use crate::{Clear, Piece, Policy, Rejection};
-use alloy_cluster::timeouts::IDLE_INTERVAL;
+use alloy_cluster::timeouts::{ANSWER_TIMEOUT, IDLE_INTERVAL};
 use alloy_system::Reason;
 use alloy_system::internal::SENT_ELSEWHERE;
 
@@ -111,7 +111,7 @@ impl Delivery {
             if self.needs_search(&batch, lane) {
                 break None;
             }
-            match self.send(&batch).await? {
+            match self.send(lane, &batch).await? {
                 Sent::Taken => {
                     self.client.size.taken(items(&batch) as usize);
                     self.reset(tries, &batch[0].piece);
@@ -141,7 +141,33 @@ impl Delivery {
     pub(super) fn needs_search(&self, batch: &[Pending], lane: &Lane) -> bool {
         let is_suspected =
             |pending: &Pending| lane.quarantine().has(self.protocol.source(&pending.piece));
-        items(batch) as usize > self.client.size.items_max() || batch.iter().any(is_suspected)
+        self.is_too_large(batch) || batch.iter().any(is_suspected)
+    }
+
+    pub(super) fn is_too_large(&self, batch: &[Pending]) -> bool {
+        items(batch) as usize > self.client.size.items_max()
+    }
+
+    /// Returns the share of a full request that the pieces fill.
+    pub(super) fn share<'p>(&self, pieces: impl IntoIterator<Item = &'p Piece>) -> f64 {
+        let batching = &self.options.batching;
+        let (mut items, mut bytes) = (0, 0);
+        for piece in pieces {
+            items += piece.items as usize;
+            bytes += (batching.form.weigh)(&piece.body);
+        }
+        let of_bytes = bytes as f64 / batching.max_bytes.max(1) as f64;
+        of_bytes.max(items as f64 / self.items_max() as f64)
+    }
+
+    /// Returns the round trip from which no request is added, because further ones can double it.
+    pub(super) fn round_trip_max(&self) -> Duration {
+        let before_timeout = self.options.endpoint.timeout / 3;
+        match self.policy.has_series {
+            true => before_timeout,
+            // The spans of a request that a stop or a reload cuts off are stored twice.
+            false => before_timeout.min(ANSWER_TIMEOUT / 2),
+        }
     }
 
     /// Returns the number of items in a full request.

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::{Notify, OwnedSemaphorePermit, watch};
@@ -10,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::backoff::Tries;
 use super::delivery::Delivery;
+use super::request_limit::RequestLimit;
 use super::search::Quarantine;
 use super::sender::Sender;
 use super::side_by_side::send_backlog;
@@ -23,6 +25,8 @@ pub(crate) struct Pending {
     /// The position to acknowledge. Only a whole record or the last part of a record has one.
     pub(crate) position: Option<u64>,
     pub(crate) piece: Piece,
+    /// The time when the log accepted the record.
+    pub(crate) stamp_ms: u64,
     /// The time when the record entered the lane.
     pub(crate) since: Instant,
     /// True if no earlier search can have sent a part of the record.
@@ -33,10 +37,11 @@ pub(crate) struct Pending {
 }
 
 impl Pending {
-    pub(crate) fn new(position: u64, piece: Piece) -> Self {
+    pub(crate) fn new(position: u64, stamp_ms: u64, piece: Piece) -> Self {
         Pending {
             position: Some(position),
             piece,
+            stamp_ms,
             since: Instant::now(),
             is_intact: false,
             _room: None,
@@ -52,6 +57,7 @@ impl Pending {
                 items,
                 ..self.piece.clone()
             },
+            stamp_ms: self.stamp_ms,
             since: self.since,
             is_intact: false,
             _room: None,
@@ -78,11 +84,12 @@ impl Pending {
 }
 
 /// The queue of one lane of one tenant. The sender's memory limit bounds it; the queue itself has no limit.
-#[derive(Default)]
 pub(crate) struct Lane {
     queue: Mutex<Queue>,
     changed: Notify,
     quarantine: Mutex<Quarantine>,
+    /// The limit that the lanes of the tenant share.
+    pub(super) limit: Arc<RequestLimit>,
     /// True if all records of the lane are behind the high-water marks of their keys.
     pub(crate) is_late: bool,
 }
@@ -95,6 +102,16 @@ struct Queue {
 }
 
 impl Lane {
+    pub(super) fn new(limit: Arc<RequestLimit>) -> Self {
+        Lane {
+            queue: Mutex::default(),
+            changed: Notify::new(),
+            quarantine: Mutex::default(),
+            limit,
+            is_late: false,
+        }
+    }
+
     pub(crate) fn push(&self, pending: Pending) {
         lock(&self.queue).records.push_back(pending);
         self.changed.notify_one();
@@ -128,6 +145,14 @@ impl Lane {
         (items / delivery.items_max()).max(bytes / batching.max_bytes.max(1)) as u32
     }
 
+    /// Returns true if the tenant's limit allows a further request for the queued records.
+    pub(super) fn may_add_request(&self, delivery: &Delivery) -> bool {
+        let now_ms = delivery.endpoint_log.stamp_ms();
+        let oldest_ms = lock(&self.queue).records.front().map(|one| one.stamp_ms);
+        let lag = Duration::from_millis(now_ms.saturating_sub(oldest_ms.unwrap_or(now_ms)));
+        self.limit.allows_extra(lag)
+    }
+
     /// Returns records to the front of the queue.
     pub(crate) fn put_back(&self, records: Vec<Pending>) {
         let mut queue = lock(&self.queue);
@@ -142,7 +167,7 @@ impl Lane {
     }
 
     /// Sends the records that arrive until `ended` is cancelled.
-    pub(crate) async fn run(&self, sender: &Arc<Sender>, ended: CancellationToken) {
+    pub(crate) async fn run(self: &Arc<Self>, sender: &Arc<Sender>, ended: CancellationToken) {
         let delivery = &sender.delivery;
         let mut flushes = sender.flushes.subscribe();
         let mut tries = Tries::new(delivery.options.retry, delivery.policy);
@@ -150,6 +175,7 @@ impl Lane {
             .run_until_cancelled(self.next_batch(delivery, &mut flushes))
             .await
         {
+            let _busy = self.limit.busy_lane();
             if delivery.deliver(self, batch, &mut tries).await.is_err() {
                 return;
             }

@@ -5,7 +5,8 @@
 //! | `sender.rs`, `reader.rs` | the tasks of one log; reads the log and fills the lanes |
 //! | `tenant_lanes.rs` | the lanes and the memory of one tenant |
 //! | `lane.rs` | a queue of records that are sent in order |
-//! | `side_by_side.rs`, `extra_requests.rs` | sends several requests of a lane that is behind at once; how many it may |
+//! | `side_by_side.rs` | sends several requests of a lane that is behind at once |
+//! | `request_limit.rs`, `extra_requests.rs` | the number of these requests for each tenant, and for the endpoint |
 //! | `delivery.rs`, `sent.rs`, `backoff.rs` | delivers a batch; the result of a request; the back-off |
 //! | `search.rs` | sends a request in parts, if the endpoint does not take it whole |
 //! | `aside.rs` | sends the data that is set aside |
@@ -28,6 +29,7 @@ pub(crate) mod otlp;
 pub(crate) mod pause;
 pub(crate) mod reader;
 pub(crate) mod request;
+mod request_limit;
 pub(crate) mod request_size;
 mod routes;
 mod search;

@@ -210,7 +210,7 @@ impl Reader {
 
     /// Puts a record into its lane, or defers it if its tenant has no memory left.
     async fn push(&mut self, record: Record, order: Order) {
-        let position = record.position;
+        let (position, stamp_ms) = (record.position, record.stamp_ms);
         let Some(piece) = self.log.piece(&record).await else {
             return;
         };
@@ -245,7 +245,7 @@ impl Reader {
             room => room.flatten(),
         };
         match room {
-            Some(room) => tenant.push(position, piece, room),
+            Some(room) => tenant.push(position, stamp_ms, piece, room),
             None => {
                 tenant.deferred.insert(position, size);
                 self.has_deferred = true;
@@ -297,7 +297,7 @@ impl Reader {
                                 continue 'tenant;
                             };
                             if let Some(piece) = self.log.piece(&record).await {
-                                tenant.push(record.position, piece, room);
+                                tenant.push(record.position, record.stamp_ms, piece, room);
                             }
                         }
                         Item::Gap(gap) if gap.positions.contains(&first) => endpoint_log.lost(gap),

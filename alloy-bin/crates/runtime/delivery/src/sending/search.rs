@@ -228,7 +228,10 @@ impl<'a> Search<'a> {
         }
         let parts = self.next_parts();
         let requests = parts.iter().map(|part| self.items.request(&part.ids));
-        let answers = self.delivery.send_all(requests.collect()).await?;
+        let answers = self
+            .delivery
+            .send_all(self.lane, requests.collect())
+            .await?;
         for (part, answer) in parts.into_iter().zip(answers).rev() {
             self.handle(part, answer).await?;
         }

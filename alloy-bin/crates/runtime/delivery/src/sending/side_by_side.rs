@@ -1,8 +1,8 @@
 //! Sends the next requests of a lane that is behind at the same time. A series is in only one of the records that are
 //! under way, so no sample can overtake another, and any of these requests can be repeated. Spans have no order.
 //!
-//! After the first request that is not taken, no further one begins. The rest goes back to the lane, which retries and
-//! splits its requests one by one.
+//! After the first request that is not taken, no further one begins. The rest goes back to the lane, which retries or
+//! splits that request alone, and then sends side by side again.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use super::backoff::Tries;
 use super::delivery::{Closing, Delivery, Sent};
 use super::lane::{Lane, Pending};
+use super::request_limit::Place;
 use super::sender::Sender;
 use alloy_formats::telemetry::is_shared_lane;
 use alloy_formats::{SeriesKey, SeriesList};
@@ -30,25 +31,27 @@ struct SideBySide {
     /// The series of all these records.
     series: HashSet<u64>,
     tasks: JoinSet<Result<Sent, Closing>>,
+    /// The permissions of the tenant and of the endpoint for each task but one.
+    extra: Vec<(Place, Arc<()>)>,
 }
 
 /// Sends as long as the lane has requests that can overlap. The lane must have no other request.
-pub(super) async fn send_backlog(sender: &Arc<Sender>, lane: &Lane, tries: &mut Tries) {
+pub(super) async fn send_backlog(sender: &Arc<Sender>, lane: &Arc<Lane>, tries: &mut Tries) {
     let delivery = &sender.delivery;
-    let extra = &delivery.client.extra;
-    let round_trip = lock(extra).round_trip;
-    if lane.is_late || tries.is_waiting() || round_trip * lane.full_requests(delivery) < BEHIND {
+    let round_trip = lock(&delivery.client.extra).round_trip;
+    let has_failed = tries.is_waiting() || tries.failures() > 0;
+    if lane.is_late || has_failed || round_trip * lane.full_requests(delivery) < BEHIND {
         return;
     }
-    lock(extra).earn();
     let mut requests = SideBySide::default();
     let mut is_well = true;
     loop {
         while is_well && requests.begin(sender, lane).is_some() {}
         // A task that has panicked has made the component fail.
-        match requests.tasks.join_next_with_id().await {
+        let ended = requests.tasks.join_next_with_id().await;
+        requests.extra.pop();
+        match ended {
             Some(Ok((task, Ok(Sent::Taken)))) => {
-                lock(extra).earn();
                 requests.acknowledge(task, delivery);
                 delivery.endpoint_log.note().await;
                 continue;
@@ -68,10 +71,14 @@ pub(super) async fn send_backlog(sender: &Arc<Sender>, lane: &Lane, tries: &mut 
 
 impl SideBySide {
     /// Begins the next full request of the lane. `None`: there is none, or it has to wait.
-    fn begin(&mut self, sender: &Arc<Sender>, lane: &Lane) -> Option<()> {
+    fn begin(&mut self, sender: &Arc<Sender>, lane: &Arc<Lane>) -> Option<()> {
         let delivery = &sender.delivery;
         let permit = lock(&delivery.client.extra).try_take(delivery.policy.requests_max?)?;
-        let batch = (lane.full_requests(delivery) > 0).then(|| lane.take_batch(delivery))?;
+        // The first request needs no permission, but without a second one its series would be read in vain.
+        if !lane.may_add_request(delivery) || lane.full_requests(delivery) == 0 {
+            return None;
+        }
+        let batch = lane.take_batch(delivery);
         let began = Instant::now();
         let series = self.add_series(&batch, lane, delivery);
         lock(&delivery.client.extra).note_reading(began.elapsed());
@@ -80,10 +87,12 @@ impl SideBySide {
             return None;
         };
         let copy = Vec::from_iter(batch.iter().map(|one| one.part(one.content())));
-        let sender = sender.clone();
+        if !self.tasks.is_empty() {
+            self.extra.push((lane.limit.extra(), permit));
+        }
+        let (sender, lane) = (sender.clone(), lane.clone());
         let task = self.tasks.spawn(alloy_system::essential(async move {
-            let _permit = permit;
-            sender.delivery.send(&copy).await
+            sender.delivery.send(&lane, &copy).await
         }));
         for (pending, series) in batch.into_iter().zip(series) {
             self.records.push((pending, series, task.id()));
@@ -104,19 +113,27 @@ impl SideBySide {
                 return None;
             }
             let mut series = Vec::new();
-            if delivery.policy.has_series {
+            if delivery.policy.has_series && !pending.is_sent() {
                 series.extend(
                     SeriesList::read(&pending.piece.body)?
                         .keys()
                         .map(SeriesKey::labels),
                 );
             }
+            if lane.quarantine().has_any(pending.piece.lane, &series) {
+                return None;
+            }
             // The exemplars of a histogram follow it as a series of their own.
             series.dedup();
             let is_new = |one: &u64| !self.series.contains(one) && added.insert(*one);
             series.iter().all(is_new).then_some(series)
         };
-        if delivery.needs_search(batch, lane) {
+        // The series of remote write show which records of a target have refused ones.
+        let needs_search = match delivery.policy.has_series {
+            true => delivery.is_too_large(batch),
+            false => delivery.needs_search(batch, lane),
+        };
+        if needs_search || batch.iter().all(Pending::is_sent) {
             return None;
         }
         let series = batch.iter().map(read).collect::<Option<_>>()?;

@@ -12,6 +12,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::lane::{Lane, Pending};
+use super::request_limit::RequestLimit;
 use super::sender::Sender;
 use crate::Piece;
 use alloy_ownership::internal::lock;
@@ -69,6 +70,7 @@ pub(crate) struct TenantLanes {
     /// Each lane that has got a record, with its last one. The last lane is for late records.
     lanes: Vec<(Option<Arc<Lane>>, Option<Position>)>,
     ended: CancellationToken,
+    limit: Arc<RequestLimit>,
     shared: Room,
     reserve: Option<Room>,
     /// The records that wait on the disk for memory, each with its size. The window of the log limits their number.
@@ -83,6 +85,7 @@ impl TenantLanes {
             lanes: vec![(None, None); log.options.batching.lanes.max(1) + 1],
             late: BTreeSet::new(),
             ended: log.delivery.closing.child_token(),
+            limit: RequestLimit::new(log.delivery.round_trip_max()),
             reserve: log
                 .delivery
                 .policy
@@ -120,6 +123,7 @@ impl TenantLanes {
     pub(crate) fn push(
         &mut self,
         position: Position,
+        stamp_ms: u64,
         mut piece: Piece,
         room: OwnedSemaphorePermit,
     ) {
@@ -131,6 +135,10 @@ impl TenantLanes {
         if let (Some(clearance), Some(origin)) = (self.log.clearance(), &piece.origin) {
             clearance.waits(origin);
         }
+        let delivery = &self.log.delivery;
+        if delivery.policy.requests_max.is_some() {
+            self.limit.note_record(stamp_ms, delivery.share([&piece]));
+        }
         let is_late = self.late.remove(&position);
         let index = if is_late {
             self.lanes.len() - 1
@@ -141,7 +149,7 @@ impl TenantLanes {
         self.deferred.remove(&position);
         *last = Some(position);
         let lane = lane.get_or_insert_with(|| {
-            let mut lane = Lane::default();
+            let mut lane = Lane::new(self.limit.clone());
             lane.is_late = is_late;
             let lane = Arc::new(lane);
             let log = self.log.clone();
@@ -158,7 +166,7 @@ impl TenantLanes {
         lane.push(Pending {
             is_intact: position >= self.log.first_new.load(Ordering::Relaxed),
             _room: Some(room),
-            ..Pending::new(position, piece)
+            ..Pending::new(position, stamp_ms, piece)
         });
     }
 

@@ -113,19 +113,87 @@ async fn only_the_records_of_a_shared_target_are_acknowledged_in_their_order() {
 }
 
 #[tokio::test]
-async fn a_store_that_fails_often_or_has_limited_the_rate_gets_one_request_at_a_time() {
-    for (status, period) in [(503, 3), (429, 1000)] {
+async fn a_store_that_fails_often_or_limits_the_rate_gets_one_request_at_a_time() {
+    for status in [503, 429] {
         let (world, store) = start().await;
         let mut requests = 0;
         store.fail_with(status, move |_| {
             requests += 1;
-            requests % period == 1
+            requests % 2 == 1
         });
         let outbox = world.open().await;
-        outbox.accept(&scrape(1, 0, 0..100)).await.unwrap();
+        outbox.accept(&scrape(1, 0, 0..60)).await.unwrap();
         deliver(&outbox).await;
-        assert_eq!((store.stored().len(), store.most_at_a_time()), (200, 1));
+        assert_eq!((store.stored().len(), store.most_at_a_time()), (120, 1));
     }
+}
+
+/// Delivers five scrapes of 60 requests, and returns the most requests at a time during the last two.
+async fn most_at_the_end(outbox: &Outbox, store: &Store) -> usize {
+    for time in 0..5 {
+        outbox.accept(&scrape(1, time, 0..120)).await.unwrap();
+    }
+    let sending = send(outbox);
+    store.has(3 * 240).await;
+    store.forget_most_at_a_time();
+    store.has(5 * 239).await;
+    sending.crash().await;
+    store.assert_order();
+    store.most_at_a_time()
+}
+
+#[tokio::test]
+async fn a_few_failures_do_not_end_the_parallel_requests() {
+    for status in [503, 429] {
+        let (world, store) = start().await;
+        let mut requests = 0;
+        store.fail_with(status, move |_| {
+            requests += 1;
+            requests % 20 == 1
+        });
+        let most = most_at_the_end(&world.open().await, &store).await;
+        assert!(most >= 8, "{status}: {most}");
+    }
+}
+
+#[tokio::test]
+async fn a_refused_series_does_not_end_the_parallel_requests_of_its_target() {
+    let (world, store) = start().await;
+    store.refuse(|sample| {
+        (sample.metric == "m9" && sample.index == 1).then_some((400, "invalid series"))
+    });
+    let most = most_at_the_end(&world.open().await, &store).await;
+    assert!(most >= 8, "{most}");
+}
+
+#[tokio::test]
+async fn the_failures_of_another_tenant_do_not_end_the_parallel_requests() {
+    let (mut world, store) = start().await;
+    world.policy = world.policy.with_tenants();
+    store.refuse(|sample| (sample.tenant == "a").then_some((429, "")));
+    let outbox = world.open().await;
+    let other = Piece {
+        tenant: Some("a".into()),
+        ..page(2, 0, &["m"], 2)
+    };
+    outbox.accept(&[other]).await.unwrap();
+    let most = most_at_the_end(&outbox, &store).await;
+    assert!(most >= 8, "{most}");
+}
+
+#[tokio::test]
+async fn a_store_that_works_on_one_request_after_the_other_is_not_crowded() {
+    let (world, store) = start().await;
+    let mut free = Instant::now();
+    store.delay(move |_| {
+        free = free.max(Instant::now()) + ROUND_TRIP;
+        free - Instant::now()
+    });
+    let outbox = world.open().await;
+    outbox.accept(&scrape(1, 0, 0..200)).await.unwrap();
+    deliver(&outbox).await;
+    // A busy machine lengthens the shortest round trip.
+    assert!(store.most_at_a_time() <= 6, "{}", store.most_at_a_time());
 }
 
 #[tokio::test]

@@ -117,6 +117,10 @@ impl Store {
         self.0.handler().0.lock().unwrap().most_at_a_time
     }
 
+    pub(super) fn forget_most_at_a_time(&self) {
+        self.0.handler().0.lock().unwrap().most_at_a_time = 0;
+    }
+
     /// Waits until no request is delayed.
     pub(super) async fn is_idle(&self) {
         eventually("the store is idle", async || {

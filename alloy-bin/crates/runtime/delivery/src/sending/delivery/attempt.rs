@@ -8,22 +8,26 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::{Closing, Delivery, Failure, Refused, Sent, items};
+use crate::Rejection;
 use crate::metrics::add;
 use crate::refusals::answer::Obstacle;
 use crate::refusals::known_answers::names_other_replica;
 use crate::sending::client::{Posted, Rejected};
-use crate::sending::lane::Pending;
+use crate::sending::lane::{Lane, Pending};
 use crate::sending::request::{self, Request};
 use crate::settings::options::Form;
 use crate::wal::endpoint_log::now_ms;
 use crate::wal::refused::Entry;
-use crate::{Piece, Rejection};
 use alloy_ownership::internal::lock;
 
 impl Delivery {
     /// Sends the requests at the same time, each of them once. Returns the results in their order.
-    pub(crate) async fn send_all(&self, requests: Vec<Vec<Pending>>) -> Result<Vec<Sent>, Closing> {
-        let begin = |batch| (Box::pin(self.send(batch)), None);
+    pub(crate) async fn send_all(
+        &self,
+        lane: &Lane,
+        requests: Vec<Vec<Pending>>,
+    ) -> Result<Vec<Sent>, Closing> {
+        let begin = |batch| (Box::pin(self.send(lane, batch)), None);
         let mut sending: Vec<(Pin<Box<_>>, Option<_>)> =
             requests.iter().map(Vec::as_slice).map(begin).collect();
         std::future::poll_fn(|context| {
@@ -42,7 +46,7 @@ impl Delivery {
     }
 
     /// Sends the records as one request, once, and counts the result. The caller acknowledges them.
-    pub(crate) async fn send(&self, batch: &[Pending]) -> Result<Sent, Closing> {
+    pub(crate) async fn send(&self, lane: &Lane, batch: &[Pending]) -> Result<Sent, Closing> {
         // True if the endpoint has refused this request in the newer form, and its answer did not
         // show that it knows the form.
         let mut suspects_newer = false;
@@ -56,7 +60,7 @@ impl Delivery {
                 }
             };
             let began = Instant::now();
-            match self.post(&request, &batch[0].piece).await? {
+            match self.post(lane, &request, batch).await? {
                 Posted::Taken { written, rejected } => {
                     if suspects_newer {
                         self.refuses_newer(
@@ -126,8 +130,14 @@ impl Delivery {
         }
     }
 
-    /// Sends a request that begins with this piece.
-    async fn post(&self, request: &Request, piece: &Piece) -> Result<Posted, Closing> {
+    /// Sends the request that is made of these records.
+    async fn post(
+        &self,
+        lane: &Lane,
+        request: &Request,
+        batch: &[Pending],
+    ) -> Result<Posted, Closing> {
+        let piece = &batch[0].piece;
         let turn = self.oldest_first.wait(&self.endpoint_log);
         self.closing
             .run_until_cancelled(turn)
@@ -146,6 +156,7 @@ impl Delivery {
         self.endpoint_log.noted().await;
         let metrics = self.endpoint_log.metrics();
         let began = Instant::now();
+        let begun = lane.limit.begin();
         let post = self.client.post(
             request.body.clone(),
             request.newer.as_ref(),
@@ -153,7 +164,19 @@ impl Delivery {
             piece.lane,
         );
         let outcome = post.await;
-        lock(&self.client.extra).answered(&outcome, began.elapsed(), self.options.endpoint.timeout);
+        match &outcome {
+            Posted::Taken { .. } => {
+                lock(&self.client.extra).note_taken(began.elapsed());
+                let share = self.share(batch.iter().map(|pending| &pending.piece));
+                lane.limit.note_taken(&begun, share);
+            }
+            Posted::Later { .. }
+            | Posted::Never {
+                reason: Rejection::TooManyRequests,
+                ..
+            } => lane.limit.note_failed(),
+            _ => {}
+        }
         metrics.request_seconds.observe(began.elapsed());
         let by_result = &self.endpoint_log.request_seconds;
         match &outcome {

@@ -60,7 +60,11 @@ impl Search<'_> {
             }
             // No other data can show that the endpoint works, and the command can mean no other item.
             let is_meant = is_new_skip && self.delivery.endpoint_log.account.unsettled() == 1;
-            match self.delivery.send(&self.items.request(&[id])).await? {
+            match self
+                .delivery
+                .send(self.lane, &self.items.request(&[id]))
+                .await?
+            {
                 Sent::Taken => break self.items.settle(&[id]).await,
                 Sent::Failed(failure) if is_meant && failure.may_be_content() => {
                     break self.give_up(&[id], &failure.to_refusal()).await;

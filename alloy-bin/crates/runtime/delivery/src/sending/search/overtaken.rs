@@ -210,7 +210,11 @@ impl Search<'_> {
 
     /// Sends one sample, and returns the answer if that refuses it.
     async fn probe(&mut self, id: usize) -> Result<Option<Refused>, Closing> {
-        match self.delivery.send(&self.items.request(&[id])).await? {
+        match self
+            .delivery
+            .send(self.lane, &self.items.request(&[id]))
+            .await?
+        {
             Sent::Refused(refused) => return Ok(Some(refused)),
             Sent::Taken => self.taken(&[id]).await,
             Sent::Failed(failure) => self.delivery.back_off(self.tries, &failure),

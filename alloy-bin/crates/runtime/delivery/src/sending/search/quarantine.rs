@@ -55,6 +55,12 @@ impl Quarantine {
         self.sources.contains_key(&source) || self.overtaken.contains(&source)
     }
 
+    /// Returns true if a record with these series of this source has to be sent in parts.
+    pub(crate) fn has_any(&self, source: u64, series: &[u64]) -> bool {
+        let is_culprit = |one| self.culprits.contains_key(one);
+        self.overtaken.contains(&source) || self.has(source) && series.iter().any(is_culprit)
+    }
+
     pub(super) fn suspicion(&self, series: u64, now: Instant) -> Suspicion {
         let Some(Refusals { first, last, .. }) = self.culprits.get(&series) else {
             return Suspicion::None;

@@ -1,0 +1,194 @@
+//! The number of requests that one tenant may have at a time. Each lane may always have one. Beyond that, the limit is
+//! the lower of two numbers, both for one *shortest* round trip: the requests that the tenant needs, and twice those that
+//! the endpoint takes. A delay that the requests cause themselves is not in the shortest round trip, so it adds none.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use alloy_ownership::internal::lock;
+
+/// The multiple of the arriving requests that a tenant needs without a backlog. Scrapes come in bursts, and a failure
+/// stops a lane for two round trips.
+const HEADROOM: f64 = 3.0;
+/// The time in which a tenant tries to deliver its backlog, as in Prometheus.
+const CATCH_UP: Duration = Duration::from_secs(20);
+/// The multiple of the taken requests that may be under way. It is the growth in each round trip, and bounds the delay
+/// that the requests cause.
+const GROWTH: f64 = 2.0;
+/// The factor from which two round trips or two rates differ by more than chance.
+const MARGIN: f64 = 1.5;
+/// Arrivals are counted over one to two of these windows.
+const WINDOW_MS: u64 = 30_000;
+
+/// The limit of one tenant in one log.
+pub(crate) struct RequestLimit {
+    /// The round trip from which no request is added.
+    round_trip_max: Duration,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    arrivals: Arrivals,
+    /// The lanes that have a request, or wait to repeat one.
+    busy_lanes: usize,
+    /// The requests of these lanes beyond the first one.
+    extra: usize,
+    /// The numbers of extra requests that were begun, and of full requests that were taken.
+    extra_total: u64,
+    taken_total: u64,
+    /// The moving average of the time for a full request, and its lowest value. They are zero before the first one.
+    round_trip: Duration,
+    shortest: Duration,
+    /// The moving average of the requests that the endpoint takes in the shortest round trip.
+    carried: f64,
+}
+
+/// The full requests that arrive, by the stamps of their records. So a backlog has the rate of its own time.
+#[derive(Default)]
+struct Arrivals {
+    /// The first and the last stamp of the current window.
+    began_ms: Option<u64>,
+    newest_ms: u64,
+    /// The requests of the current window, and of the one before.
+    requests: f64,
+    before: Option<f64>,
+}
+
+/// A busy lane or an extra request. It counts until this is dropped.
+pub(super) struct Place {
+    limit: Arc<RequestLimit>,
+    count: fn(&mut State) -> &mut usize,
+}
+
+/// The state at the beginning of a request.
+pub(super) struct Begun {
+    at: Instant,
+    taken_total: u64,
+    /// The number of extra requests that have ended.
+    extra_ended: u64,
+}
+
+impl RequestLimit {
+    pub(super) fn new(round_trip_max: Duration) -> Arc<Self> {
+        Arc::new(RequestLimit {
+            round_trip_max,
+            state: Mutex::default(),
+        })
+    }
+
+    /// Notes a record that fills this share of a request.
+    pub(super) fn note_record(&self, stamp_ms: u64, share: f64) {
+        // A request has only whole records.
+        let requests = 1.0 / (1.0 / share).floor().max(1.0);
+        lock(&self.state).arrivals.add(stamp_ms, requests);
+    }
+
+    /// Returns true if a lane whose oldest record has this age may begin a further request.
+    pub(super) fn allows_extra(&self, lag: Duration) -> bool {
+        let state = lock(&self.state);
+        let needed = state.arriving() * (HEADROOM + lag.div_duration_f64(CATCH_UP));
+        let limit = needed.ceil().min((GROWTH * state.carried).round());
+        state.busy_lanes + state.extra < limit as usize
+            && state.round_trip < self.round_trip_max
+            && !state.is_shortest_in_doubt()
+    }
+
+    pub(super) fn busy_lane(self: &Arc<Self>) -> Place {
+        self.place(|state| &mut state.busy_lanes)
+    }
+
+    pub(super) fn extra(self: &Arc<Self>) -> Place {
+        lock(&self.state).extra_total += 1;
+        self.place(|state| &mut state.extra)
+    }
+
+    pub(super) fn begin(&self) -> Begun {
+        let state = lock(&self.state);
+        Begun {
+            at: Instant::now(),
+            taken_total: state.taken_total,
+            extra_ended: state.extra_total - state.extra as u64,
+        }
+    }
+
+    /// Notes that the endpoint has taken a request that fills this share of a full one.
+    pub(super) fn note_taken(&self, begun: &Begun, share: f64) {
+        // A small request says little about the time for a full one.
+        if share < 0.5 {
+            return;
+        }
+        let elapsed = begun.at.elapsed().max(Duration::from_micros(1));
+        let mut state = lock(&self.state);
+        let had_no_extra = begun.extra_ended == state.extra_total;
+        if state.shortest.is_zero() || had_no_extra && state.is_shortest_in_doubt() {
+            (state.round_trip, state.shortest) = (elapsed, elapsed);
+        }
+        state.round_trip = (state.round_trip * 7 + elapsed) / 8;
+        state.shortest = state.shortest.min(state.round_trip);
+        state.taken_total += 1;
+        let taken = (state.taken_total - begun.taken_total) as f64;
+        let carried = taken * state.shortest.div_duration_f64(elapsed).min(1.0);
+        state.note_carried(carried);
+    }
+
+    /// Notes that a request has failed, which has carried nothing.
+    pub(super) fn note_failed(&self) {
+        lock(&self.state).note_carried(0.0);
+    }
+
+    fn place(self: &Arc<Self>, count: fn(&mut State) -> &mut usize) -> Place {
+        *count(&mut lock(&self.state)) += 1;
+        let limit = self.clone();
+        Place { limit, count }
+    }
+}
+
+impl State {
+    /// Returns the requests that arrive in the shortest round trip.
+    fn arriving(&self) -> f64 {
+        self.arrivals.per_second() * self.shortest.as_secs_f64()
+    }
+
+    /// Returns true if the answers have become slower, and the tenant hardly keeps up. Either the endpoint is crowded, or
+    /// it is further away now. A request without extra ones beside it tells which.
+    fn is_shortest_in_doubt(&self) -> bool {
+        self.round_trip > self.shortest.mul_f64(MARGIN) && self.carried < MARGIN * self.arriving()
+    }
+
+    fn note_carried(&mut self, requests: f64) {
+        self.carried = (3.0 * self.carried + requests) / 4.0;
+    }
+}
+
+impl Arrivals {
+    fn add(&mut self, stamp_ms: u64, requests: f64) {
+        self.newest_ms = self.newest_ms.max(stamp_ms);
+        let began_ms = self.began_ms.get_or_insert(stamp_ms);
+        let windows = (self.newest_ms - *began_ms) / WINDOW_MS;
+        if windows > 0 {
+            *began_ms += windows * WINDOW_MS;
+            let last = std::mem::take(&mut self.requests);
+            self.before = Some(if windows == 1 { last } else { 0.0 });
+        }
+        self.requests += requests;
+    }
+
+    fn per_second(&self) -> f64 {
+        let current_ms = self.newest_ms - self.began_ms.unwrap_or(0);
+        let time_ms = current_ms + self.before.map_or(0, |_| WINDOW_MS);
+        (self.requests + self.before.unwrap_or(0.0)) * 1000.0 / time_ms.max(1000) as f64
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        *(self.count)(&mut lock(&self.limit.state)) -= 1;
+    }
+}
+
+#[cfg(test)]
+#[path = "../../tests/unit/request_limit.rs"]
+mod tests;

@@ -1,0 +1,190 @@
+//! Tests of the number of requests in virtual time. Each sender is one lane, which follows `side_by_side.rs`.
+
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use alloy_testing::Random;
+use tokio::task::JoinSet;
+
+use super::*;
+
+const FAR: Duration = Duration::from_millis(150);
+const REQUESTS_MAX: usize = 50;
+const RUN: Duration = Duration::from_secs(300);
+
+/// Returns the time for a request that comes at this time of the run, and true if it is taken.
+type Answer = Box<dyn FnMut(Duration) -> (Duration, bool) + Send>;
+
+struct Store {
+    began: Instant,
+    answer: Mutex<Answer>,
+    running: AtomicUsize,
+    most: AtomicUsize,
+    failed: AtomicUsize,
+}
+
+#[derive(Debug)]
+struct Outcome {
+    /// The age of the oldest record at the end, in seconds.
+    lag_s: u64,
+    most_at_a_time: usize,
+    failed: usize,
+}
+
+/// Runs senders that each get `rate` requests a second, and begin with a backlog of `backlog_s`.
+async fn run(
+    senders: usize,
+    rate: f64,
+    backlog_s: u64,
+    answer: impl FnMut(Duration) -> (Duration, bool) + Send + 'static,
+) -> Outcome {
+    let store = Arc::new(Store {
+        began: Instant::now(),
+        answer: Mutex::new(Box::new(answer)),
+        running: 0.into(),
+        most: 0.into(),
+        failed: 0.into(),
+    });
+    let backlog = Duration::from_secs(backlog_s);
+    let lanes = JoinSet::from_iter((0..senders).map(|_| lane(store.clone(), rate, backlog)));
+    Outcome {
+        lag_s: lanes.join_all().await.into_iter().max().unwrap().as_secs(),
+        most_at_a_time: store.most.load(Relaxed),
+        failed: store.failed.load(Relaxed),
+    }
+}
+
+async fn lane(store: Arc<Store>, rate: f64, backlog: Duration) -> Duration {
+    let limit = RequestLimit::new(Duration::from_secs(10));
+    let _busy = limit.busy_lane();
+    let stamp = |number: usize| Duration::from_secs_f64(number as f64 / rate);
+    let lag = |number| (backlog + store.began.elapsed()).saturating_sub(stamp(number));
+    let (mut read, mut taken, mut is_well) = (0, 0, true);
+    let (mut tasks, mut extra) = (JoinSet::new(), Vec::new());
+    while store.began.elapsed() < RUN {
+        while !lag(read).is_zero() {
+            limit.note_record(stamp(read).as_millis() as u64, 1.0);
+            read += 1;
+        }
+        if tasks.is_empty() && taken < read {
+            tasks.spawn(request(store.clone(), limit.clone()));
+        }
+        while is_well
+            && taken + tasks.len() < read
+            && tasks.len() < REQUESTS_MAX
+            && limit.allows_extra(lag(taken))
+        {
+            extra.push(limit.extra());
+            tasks.spawn(request(store.clone(), limit.clone()));
+        }
+        let Some(is_taken) = tasks.join_next().await.map(Result::unwrap) else {
+            tokio::time::sleep(FAR).await;
+            continue;
+        };
+        let was_alone = extra.pop().is_none();
+        taken += usize::from(is_taken);
+        is_well = is_taken && (is_well || was_alone);
+    }
+    lag(taken)
+}
+
+async fn request(store: Arc<Store>, limit: Arc<RequestLimit>) -> bool {
+    let begun = limit.begin();
+    let (time, is_taken) = lock(&store.answer)(store.began.elapsed());
+    let running = store.running.fetch_add(1, Relaxed) + 1;
+    store.most.fetch_max(running, Relaxed);
+    tokio::time::sleep(time).await;
+    store.running.fetch_sub(1, Relaxed);
+    if is_taken {
+        limit.note_taken(&begun, 1.0);
+    } else {
+        store.failed.fetch_add(1, Relaxed);
+        limit.note_failed();
+    }
+    is_taken
+}
+
+/// Returns a store that works on one request after the other.
+fn serial(per_second: u32) -> impl FnMut(Duration) -> (Duration, bool) {
+    let mut free = Duration::ZERO;
+    move |now| {
+        free = free.max(now) + Duration::from_secs(1) / per_second;
+        (free - now + Duration::from_millis(30), true)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_far_store_is_not_behind_with_a_few_failures() {
+    for percent in [0, 5, 10] {
+        let mut random = Random::new(1);
+        let outcome = run(1, 40.0, 0, move |_| (FAR, random.below(100) >= percent)).await;
+        assert!(outcome.lag_s < 3, "{percent} %: {outcome:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_far_store_is_not_behind_if_its_answers_vary_or_become_slower() {
+    let mut random = Random::new(1);
+    let even = run(1, 40.0, 0, move |_| (random.millis(10..290), true)).await;
+    assert!(even.lag_s < 5, "{even:?}");
+    let mut random = Random::new(2);
+    let rarely_slow = move |_| (FAR * if random.below(20) == 0 { 10 } else { 1 }, true);
+    let rarely_slow = run(1, 20.0, 0, rarely_slow).await;
+    assert!(rarely_slow.lag_s < 15, "{rarely_slow:?}");
+    for factor in [1.4, 1.9, 2.2, 2.6, 6.0] {
+        let time = move |now| FAR.mul_f64(if now < RUN / 3 { 1.0 } else { factor });
+        let slower = run(1, 30.0, 0, move |now| (time(now), true)).await;
+        assert!(slower.lag_s < 5, "{factor}: {slower:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_backlog_is_caught_up_at_a_far_store() {
+    for (rate, backlog_s) in [(40.0, 1200), (4.0, 7200)] {
+        let outcome = run(1, rate, backlog_s, |_| (FAR, true)).await;
+        assert!(outcome.lag_s < 3, "{rate}: {outcome:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_that_gain_nothing_are_not_added() {
+    for (senders, rate, per_second) in [(1, 3.0, 5), (1, 10.0, 5), (8, 3.0, 50), (8, 3.0, 30)] {
+        let outcome = run(senders, rate, 70, serial(per_second)).await;
+        assert!(
+            outcome.most_at_a_time <= 4 * senders,
+            "{senders} at {per_second}: {outcome:?}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_store_that_is_down_or_limits_the_rate_gets_one_request_at_a_time() {
+    let one_by_one = RUN.div_duration_f64(FAR) as usize + 1;
+    let down = run(1, 40.0, 70, |now| (FAR, now < RUN / 2)).await;
+    assert!(down.failed <= one_by_one / 2 + REQUESTS_MAX, "{down:?}");
+    let mut next = Duration::ZERO;
+    let limited = run(1, 40.0, 70, move |now| {
+        let is_taken = now >= next;
+        next += Duration::from_millis(if is_taken { 400 } else { 0 });
+        (FAR, is_taken)
+    });
+    assert_eq!(limited.await.most_at_a_time, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_request_is_added_to_answers_that_are_nearly_too_late() {
+    for (seconds, has_extra) in [(9, true), (10, false)] {
+        let outcome = run(1, 1.0, 70, move |_| (Duration::from_secs(seconds), true)).await;
+        assert_eq!(outcome.most_at_a_time > 1, has_extra);
+    }
+}
+
+#[test]
+fn arrivals_follow_the_stamps_of_the_last_minute() {
+    let mut arrivals = Arrivals::default();
+    (0..=1000).for_each(|tenth| arrivals.add(5000 + 100 * tenth, 0.5));
+    assert_eq!(arrivals.per_second().round(), 5.0);
+    arrivals.add(0, 0.5);
+    assert_eq!(arrivals.per_second().round(), 5.0);
+    arrivals.add(500_000, 0.5);
+    assert!(arrivals.per_second() < 0.1);
+}
