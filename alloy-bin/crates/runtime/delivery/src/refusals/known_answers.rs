@@ -5,7 +5,7 @@ use super::answer::Obstacle::{
     self, Address, Credentials, Format, Outage, Request, TooManyRequests, Unavailable,
 };
 use super::answer::{ANSWER_BYTES, Count, Verdict};
-use crate::Rejection::{self, Invalid, Other, OutOfOrder, StreamLimit, TooLarge};
+use crate::Rejection::{self, Invalid, Other, OutOfOrder, StreamLimit, Tenant, TooLarge};
 
 /// The meaning of an answer.
 #[derive(Clone, Copy)]
@@ -21,7 +21,7 @@ enum Meaning {
 use Meaning::{Keep, Partial, Split};
 
 /// The statuses of a row, the texts of which the answer must contain one, and the meaning. A text is in lower case; with
-/// `=` in front it is the whole answer. The codes of gRPC count as the corresponding statuses.
+/// `=` in front it is the whole answer, and `*` stands for any text. The codes of gRPC count as the corresponding statuses.
 type Row = (&'static [u16], &'static [&'static str], Meaning);
 
 const SERVER_ERRORS: &[u16] = &[500, 502, 503, 504];
@@ -31,6 +31,10 @@ const OTHER_REPLICA: &[&str] = &["replicas did not match", "replicas did not mac
 #[rustfmt::skip]
 const ROWS: &[Row] = &[
     (&[202], OTHER_REPLICA, Partial(Other, all_items)),
+
+    // Mimir, Loki and Pyroscope, about a name that no tenant can have: `tenant/tenant.go` of dskit.
+    (&[400, 401], &["tenant id '*' contains unsupported character", "tenant id is too long", "tenant id is '.' or '..'"], Split(Tenant)),
+    (&[400, 401, 422], &["multiple org ids present", "too many tenant ids present"], Split(Tenant)),
 
     // Mimir: `pkg/distributor/{distributor,errors}.go`, `pkg/util/globalerror/user.go`, and the distributor's page in its
     // documentation. It stores the valid series, unless the error is about the whole request. The status for the limit
@@ -94,10 +98,9 @@ const ROWS: &[Row] = &[
 
 /// Returns the verdict if the answer is known. `text` is in lower case.
 pub(crate) fn look_up(status: u16, text: &str) -> Option<Verdict> {
-    let says = |words: &&str| {
-        words
-            .strip_prefix('=')
-            .map_or_else(|| text.contains(words), |all| text.trim() == all)
+    let says = |words: &&str| match words.strip_prefix('=') {
+        Some(all) => text.trim() == all,
+        None => words.split('*').all(|part| text.contains(part)),
     };
     let (.., meaning) = ROWS
         .iter()
@@ -351,6 +354,31 @@ mod tests {
             "too big packed request; mustn't exceed 9 bytes",
             TooLarge,
         );
+    }
+
+    #[test]
+    fn a_name_that_no_tenant_can_have_is_told_from_wrong_credentials() {
+        for (status, text) in [
+            (
+                401,
+                "tenant ID 'Team Blue' contains unsupported character ' '\n",
+            ),
+            (400, "tenant ID 'a/b' contains unsupported character '/'\n"),
+            (401, "tenant ID is '.' or '..'\n"),
+            (401, "tenant ID is too long: max 150 characters\n"),
+            (400, "multiple org IDs present\n"),
+            (
+                422,
+                "too many tenant IDs present in the request. max: 1 actual: 2\n",
+            ),
+        ] {
+            check(status, text, Verdict::Split(Tenant));
+        }
+        for text in ["no org id\n", "authentication error: unknown tenant", ""] {
+            check(401, text, Verdict::Keep(Credentials));
+        }
+        let label = "label 'a' contains unsupported character '/'";
+        check(400, label, Verdict::Split(Invalid));
     }
 
     #[test]

@@ -26,7 +26,7 @@ pub enum Rejection {
     Other,
     /// The endpoint refused these items and took the rest of the request.
     Partial,
-    /// The endpoint says that it discards the data of the tenant.
+    /// The endpoint says that it discards the data of the tenant, or that no tenant can have its name.
     Tenant,
 }
 

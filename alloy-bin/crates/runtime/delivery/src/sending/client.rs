@@ -233,6 +233,17 @@ impl Client {
                     after: None,
                 },
             };
+        let outcome = match outcome {
+            // The name is that of the configuration, so a reload can correct it for the data that waits.
+            Posted::Never {
+                reason: Rejection::Tenant,
+                why,
+                ..
+            } if tenant.is_none() => {
+                Posted::of(Verdict::Keep(Obstacle::Credentials), why, None, None)
+            }
+            outcome => outcome,
+        };
         // A balancer of connections would give each retry to the same backend. A rate limit is that of all backends.
         if matches!(outcome, Posted::Later { obstacle, .. } if obstacle != Obstacle::TooManyRequests)
             && let Some(connection) = &*connection.connection_metadata()

@@ -74,6 +74,37 @@ async fn tenants_whose_backlog_is_larger_than_the_memory_delay_no_other_and_lose
     store.assert_order();
 }
 
+#[tokio::test]
+async fn a_name_that_the_store_can_never_take_is_refused_unless_a_reload_can_correct_it() {
+    const NAME: &str = "tenant ID 'Team Blue' contains unsupported character ' '";
+    let cases = [
+        (Some("Team Blue"), NAME, 10),
+        (Some("Team Blue"), "invalid password", 0),
+        (None, NAME, 0),
+    ];
+    for (tenant, text, lost) in cases {
+        let (world, store) = world().await;
+        store.refuse(move |_| Some((401, text)));
+        let outbox = world.open().await;
+        let piece = |time| Piece {
+            tenant: tenant.map(Into::into),
+            ..record("test", 7, time)
+        };
+        let pieces = Vec::from_iter((0..10).map(piece));
+        outbox.accept(&pieces).await.unwrap();
+        let sending = send(&outbox);
+        store.gets(if lost > 0 { 1 } else { 5 }).await;
+        store.refuse(|_| None);
+        bounded(outbox.endpoint_log.delivered()).await;
+        sending.stop().await;
+        let refused = &outbox.figures().rejected_by_reason[Rejection::Tenant as usize];
+        assert_eq!(
+            (count(refused), store.stored().len() as u64),
+            (lost, 10 - lost)
+        );
+    }
+}
+
 /// Allows everything, and notes the batches that it takes as proof for all earlier ones.
 #[derive(Debug, Default)]
 struct Progress(Mutex<Vec<u64>>);
