@@ -20,7 +20,7 @@ pub(super) enum Command {
     Skip {
         #[command(flatten)]
         place: Place,
-        /// Gives up all waiting items that fail, even if the endpoint takes nothing. In an outage, that is the backlog.
+        /// Gives up whole requests that keep failing, after any answer. In an outage, that is the backlog.
         #[arg(long)]
         force: bool,
     },

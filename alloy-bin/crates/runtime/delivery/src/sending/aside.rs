@@ -25,7 +25,7 @@ const SET_ASIDE: Fault = Fault::error(
 pub(crate) struct Skip {
     /// The time of the command, by the clock of the log's stamps.
     pub(crate) time_ms: u64,
-    /// True if the command also applies while the endpoint takes no other data.
+    /// True if the command gives up whole requests after any answer, also while the endpoint takes no other data.
     pub(crate) is_forced: bool,
 }
 

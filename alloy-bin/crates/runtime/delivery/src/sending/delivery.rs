@@ -119,6 +119,13 @@ impl Delivery {
                     self.endpoint_log.note().await;
                     return Ok(());
                 }
+                Sent::Failed(failure) if self.is_forced(tries, &batch[0], &failure) => {
+                    self.give_up(&batch, &failure.to_refusal()).await;
+                    self.all_done(&batch);
+                    tries.forget_request();
+                    self.endpoint_log.note().await;
+                    return Ok(());
+                }
                 Sent::Failed(failure)
                     if !self.is_to_halve(tries, &failure)
                         && !self.is_to_give_up(tries, &failure) =>
@@ -246,6 +253,15 @@ impl Delivery {
     /// Returns true if an item may be the reason for the failure, and a retry limit or a command allows giving it up.
     pub(crate) fn is_to_give_up(&self, tries: &Tries, failure: &Failure) -> bool {
         failure.may_be_content() && (tries.is_at_limit() || self.skip().is_some())
+    }
+
+    /// Returns true if `skip --force` gives up the request that begins with this record. The lane's last try must have
+    /// failed too, so that a chance failure costs a healthy tenant nothing.
+    pub(crate) fn is_forced(&self, tries: &Tries, first: &Pending, failure: &Failure) -> bool {
+        let applies = |skip: Skip| skip.is_forced && first.stamp_ms <= skip.time_ms;
+        failure.obstacle != Obstacle::Unreachable
+            && tries.failures() > 0
+            && self.skip().is_some_and(applies)
     }
 
     /// Returns the last command to skip, until the records that waited at its time are gone.

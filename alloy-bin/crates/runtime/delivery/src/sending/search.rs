@@ -296,6 +296,10 @@ impl<'a> Search<'a> {
         if failure.may_be_size() && self.unanswered.last() != Some(&part.ids) {
             self.unanswered.push(part.ids.clone());
         }
+        let first = self.items.record(part.ids[0]);
+        if self.delivery.is_forced(self.tries, first, failure) {
+            return self.give_up_by_force(&part, failure).await;
+        }
         if self.counts_as_refusal(&part, failure) {
             return self.refuse(part, failure).await;
         }

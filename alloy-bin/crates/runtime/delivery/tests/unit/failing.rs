@@ -163,6 +163,65 @@ async fn in_an_outage_a_command_skips_nothing_unless_it_is_forced() {
 }
 
 #[tokio::test]
+async fn a_forced_command_gives_up_whole_requests_after_any_answer_and_no_later_data() {
+    let shard = "at least 2 live replicas required";
+    for answer in [(429, ""), (401, ""), (500, shard)] {
+        let mut world = World::new().await;
+        world.options.batching.deadline = Duration::ZERO;
+        let retry = &mut world.options.retry;
+        (retry.min_backoff, retry.max_backoff) = (LONG, LONG);
+        let store = Store::of(&mut world).await;
+        store.refuse(move |_| Some(answer));
+        let outbox = world.open().await;
+        accept(&outbox, 0..100).await;
+        let sending = send(&outbox);
+        wait_for_count(&outbox, |metrics| &metrics.retried_items, 10).await;
+        request(&world, SetAsideRequest::SkipByForce);
+        bounded(outbox.endpoint_log.delivered()).await;
+        assert_eq!(store.requests(), 1 + 10, "{answer:?}");
+        // Stamps are in milliseconds.
+        tokio::time::sleep(Duration::from_millis(2)).await;
+        accept(&outbox, 100..101).await;
+        eventually("it waits", async || outbox.trouble().or(outbox.delay())).await;
+        assert_eq!(count(&outbox.figures().rejected_items), 100);
+        sending.crash().await;
+    }
+}
+
+#[tokio::test]
+async fn a_forced_command_gives_up_nothing_for_a_single_failure_or_without_a_connection() {
+    let (world, store, outbox) = start(Policy::default()).await;
+    let mut requests = 0;
+    store.fail_with(429, move |_| {
+        requests += 1;
+        requests % 2 == 0
+    });
+    store.delay(|_| Duration::from_millis(20));
+    accept(&outbox, 0..100).await;
+    request(&world, SetAsideRequest::SkipByForce);
+    let sending = send(&outbox);
+    store.has(100).await;
+    assert!(
+        !SetAsideFolder::of_log(&world.options.directory).has_request(SetAsideRequest::SkipByForce)
+    );
+    sending.stop().await;
+
+    let world = World::new().await;
+    world.receiver.down().await;
+    let outbox = world.open().await;
+    accept(&outbox, 0..10).await;
+    request(&world, SetAsideRequest::SkipByForce);
+    let sending = send(&outbox);
+    eventually("it has failed often", async || {
+        (count(&outbox.figures().retried_items) >= 200).then_some(())
+    })
+    .await;
+    assert!(outbox.sender.delivery.skip().is_some());
+    assert_eq!(count(&outbox.figures().rejected_items), 0);
+    sending.crash().await;
+}
+
+#[tokio::test]
 async fn an_outage_drops_nothing_whatever_the_limit_says() {
     for status in [500, 503, 401, 429] {
         let (_world, store, outbox) = start(limited(RetryLimit::Retries(1))).await;

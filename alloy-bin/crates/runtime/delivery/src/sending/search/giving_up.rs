@@ -1,5 +1,6 @@
 //! Treats a lasting failure as a refusal, at a configured retry limit or after `alloy tools set-aside skip`. An outage
-//! must drop nothing, so the endpoint has to take other data between two failures of the request.
+//! must drop nothing, so the endpoint has to take other data between two failures of the request. Only `--force`
+//! needs no such proof.
 
 use std::collections::HashSet;
 
@@ -20,10 +21,17 @@ impl Search<'_> {
     pub(super) fn counts_as_refusal(&self, part: &Part, failure: &Failure) -> bool {
         let delivery = self.delivery;
         let has_taken_since = |time| delivery.has_taken_since(failure, time);
-        let is_forced = delivery.skip().is_some_and(|skip| skip.is_forced);
-        let fails_alone = is_forced || self.tries.last_failure().is_some_and(has_taken_since);
+        let fails_alone = self.tries.last_failure().is_some_and(has_taken_since);
         part.failures.is_some() && failure.may_be_content()
             || fails_alone && delivery.is_to_give_up(self.tries, failure)
+    }
+
+    /// Gives up the whole part. The lane still counts as failing, so its next request needs only one try.
+    pub(super) async fn give_up_by_force(&mut self, part: &Part, failure: &Failure) {
+        let request = self.items.request(&part.ids);
+        self.delivery.give_up(&request, &failure.to_refusal()).await;
+        self.items.settle(&part.ids).await;
+        self.tries.forget_request();
     }
 
     /// Halves the part, or gives up its only item. A half is first repeated, without a back-off.

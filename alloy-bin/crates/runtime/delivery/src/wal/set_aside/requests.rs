@@ -22,7 +22,7 @@ pub struct SetAsideFolder(PathBuf);
 pub enum SetAsideRequest {
     /// Give up the items that keep failing while the endpoint takes others, and go on with those behind them.
     Skip,
-    /// Do the same even if the endpoint takes nothing.
+    /// Give up whole requests that keep failing, after any answer, and even if the endpoint takes nothing.
     SkipByForce,
     /// Drop all data that is set aside.
     Drop,
