@@ -137,3 +137,16 @@ fn a_difference_that_changes_no_series_is_printed_on_request() {
         "{errors}"
     );
 }
+
+#[test]
+fn a_batch_limit_that_exporters_undo_gets_a_warning() {
+    for (inside, warning) in [
+        ("send_batch_max_size = 2000", "sending_queue > batch"),
+        ("send_batch_max_size = 8192", ""),
+        ("send_batch_max_size = 0", ""),
+        ("send_batch_size = 100", ""),
+    ] {
+        let config = format!("otelcol.processor.batch \"a\" {{;{inside};output {{ }};}}");
+        check(&config, warning);
+    }
+}

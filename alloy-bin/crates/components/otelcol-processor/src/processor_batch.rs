@@ -44,6 +44,13 @@ impl Decode for Arguments {
             send: body.optional("send_batch_size", 2000),
             max: body.optional("send_batch_max_size", 3000),
         };
+        if body.has("send_batch_max_size") && (1..EXPORTER_ITEMS).contains(&sizes.max) {
+            body.warn_at(
+                "send_batch_max_size",
+                "send_batch_max_size does not limit requests, because exporters join batches again; \
+                 set max_size in the exporter's block sending_queue > batch",
+            );
+        }
         if sizes.max != 0 && sizes.max < sizes.send {
             body.error_at(
                 "send_batch_max_size",
@@ -61,6 +68,8 @@ impl Decode for Arguments {
     }
 }
 
+/// The default of an exporter's `max_size`. A limit that is not below it holds for requests, too.
+const EXPORTER_ITEMS: u32 = 8192;
 /// Largest number of messages that wait while a large message is being passed on. Each of them is part
 /// of its receiver's memory limit.
 const WAITING_MAX: usize = 1024;
