@@ -135,6 +135,9 @@ impl Exporter {
             if signal == Signal::Traces && balance.is_none() {
                 policy = policy.with_requests_max(lanes);
             }
+            if signal == Signal::Metrics && balance.is_none() {
+                policy = policy.with_samples();
+            }
             Ok((
                 Outbox::open_with(
                     Options {

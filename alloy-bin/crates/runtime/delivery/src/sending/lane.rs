@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::{Notify, OwnedSemaphorePermit, watch};
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -15,6 +15,7 @@ use super::request_limit::RequestLimit;
 use super::search::Quarantine;
 use super::sender::Sender;
 use super::side_by_side::send_backlog;
+use super::tenant_lanes::Claim;
 use crate::cluster::file_order::FileOrder;
 use crate::{Clear, Piece};
 use alloy_formats::Part;
@@ -31,9 +32,8 @@ pub(crate) struct Pending {
     pub(crate) since: Instant,
     /// True if no earlier search can have sent a part of the record.
     pub(crate) is_intact: bool,
-    /// The record's share of the sender's memory limit. It is returned when the record is
-    /// acknowledged.
-    pub(crate) _room: Option<OwnedSemaphorePermit>,
+    /// The record's room in the lanes of its tenant. It is returned when the record is acknowledged.
+    pub(super) _room: Option<Claim>,
 }
 
 impl Pending {

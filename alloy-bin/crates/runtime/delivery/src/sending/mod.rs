@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `sender.rs`, `reader.rs` | the tasks of one log; reads the log and fills the lanes |
 //! | `tenant_lanes.rs` | the lanes and the memory of one tenant |
+//! | `sample_times.rs` | keeps these lanes within half an hour of each other |
 //! | `lane.rs` | a queue of records that are sent in order |
 //! | `side_by_side.rs` | sends several requests of a lane that is behind at once |
 //! | `request_limit.rs`, `extra_requests.rs` | the number of these requests for each tenant, and for the endpoint |
@@ -32,6 +33,7 @@ pub(crate) mod request;
 mod request_limit;
 pub(crate) mod request_size;
 mod routes;
+mod sample_times;
 mod search;
 pub(crate) mod sender;
 pub(crate) mod sent;

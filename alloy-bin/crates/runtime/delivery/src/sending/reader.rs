@@ -208,7 +208,7 @@ impl Reader {
         }
     }
 
-    /// Puts a record into its lane, or defers it if its tenant has no memory left.
+    /// Puts a record into its lane, or defers it if its tenant has no room for it.
     async fn push(&mut self, record: Record, order: Order) {
         let (position, stamp_ms) = (record.position, record.stamp_ms);
         let Some(piece) = self.log.piece(&record).await else {
@@ -224,9 +224,9 @@ impl Reader {
         if order == Order::Late {
             tenant.late.insert(position);
         }
-        let size = tenant.size(&piece);
-        let room = match tenant.deferred.is_empty().then(|| tenant.try_room(size)) {
-            Some(None) if !self.may_defer => Some(tenant.room(size).await),
+        let need = tenant.need(position, stamp_ms, &piece);
+        let room = match tenant.deferred.is_empty().then(|| tenant.try_room(need)) {
+            Some(None) if !self.may_defer => Some(tenant.room(need).await),
             Some(None) if is_alone => {
                 let retried = || {
                     self.log
@@ -236,7 +236,7 @@ impl Reader {
                         .load(Ordering::Relaxed)
                 };
                 let before = retried();
-                let room = tokio::time::timeout(ROOM_PATIENCE, tenant.room(size))
+                let room = tokio::time::timeout(ROOM_PATIENCE, tenant.room(need))
                     .await
                     .ok();
                 // A tenant at its rate limit makes progress, but must not hide another one in the log.
@@ -247,7 +247,7 @@ impl Reader {
         match room {
             Some(room) => tenant.push(position, stamp_ms, piece, room),
             None => {
-                tenant.deferred.insert(position, size);
+                tenant.deferred.insert(position, need);
                 self.has_deferred = true;
             }
         }
@@ -269,31 +269,34 @@ impl Reader {
         );
     }
 
-    /// Reads the deferred records for which there is memory now.
+    /// Reads the deferred records for which there is room now.
     async fn read_deferred(&mut self) {
         if !self.has_deferred {
             return;
         }
         let endpoint_log = &self.log.endpoint_log;
         for tenant in self.tenants.values_mut() {
-            'tenant: while let Some((&first, &size)) = tenant.deferred.first_key_value() {
+            'tenant: while let Some((&first, &need)) = tenant.deferred.first_key_value() {
                 // A limit may have dropped it in the meantime.
                 if endpoint_log.is_delivered(first) {
                     tenant.deferred.remove(&first);
                     tenant.late.remove(&first);
                     continue;
                 }
-                if tenant.try_room(size).is_none() {
+                if tenant.waits_for_older(need) {
+                    break;
+                }
+                if tenant.try_room(need).is_none() {
                     tenant.hurry();
                     break;
                 }
                 for item in endpoint_log.read(first).await {
                     match item {
                         Item::Record(record) => {
-                            let Some(size) = tenant.deferred.get(&record.position) else {
+                            let Some(need) = tenant.deferred.get(&record.position) else {
                                 continue;
                             };
-                            let Some(room) = tenant.try_room(*size) else {
+                            let Some(room) = tenant.try_room(*need) else {
                                 continue 'tenant;
                             };
                             if let Some(piece) = self.log.piece(&record).await {

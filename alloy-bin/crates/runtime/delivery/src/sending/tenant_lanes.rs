@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::lane::{Lane, Pending};
 use super::request_limit::RequestLimit;
+use super::sample_times::{Entry, SampleTimes, TOGETHER_MS, Times};
 use super::sender::Sender;
 use crate::Piece;
 use alloy_ownership::internal::lock;
@@ -63,6 +64,20 @@ impl Room {
     }
 }
 
+/// The room that a record needs in the lanes.
+#[derive(Clone, Copy)]
+pub(crate) struct Need {
+    bytes: usize,
+    /// The times of a record that has to stay near the others in time.
+    times: Option<Times>,
+}
+
+/// The room that a record has in the lanes, until this is dropped.
+pub(super) struct Claim {
+    _memory: OwnedSemaphorePermit,
+    _time: Option<Entry>,
+}
+
 /// The lanes of one tenant. Their tasks end when this is dropped and they have no request.
 pub(crate) struct TenantLanes {
     log: Arc<Sender>,
@@ -71,10 +86,11 @@ pub(crate) struct TenantLanes {
     lanes: Vec<(Option<Arc<Lane>>, Option<Position>)>,
     ended: CancellationToken,
     limit: Arc<RequestLimit>,
+    times: Arc<SampleTimes>,
     shared: Room,
     reserve: Option<Room>,
-    /// The records that wait on the disk for memory, each with its size. The window of the log limits their number.
-    pub(crate) deferred: BTreeMap<Position, usize>,
+    /// The records that wait on the disk for room. The window of the log limits their number.
+    pub(crate) deferred: BTreeMap<Position, Need>,
     /// The records that are behind the high-water marks of their keys, and are in no lane yet.
     pub(crate) late: BTreeSet<Position>,
 }
@@ -86,6 +102,12 @@ impl TenantLanes {
             late: BTreeSet::new(),
             ended: log.delivery.closing.child_token(),
             limit: RequestLimit::new(log.delivery.round_trip_max()),
+            // The stamps of data that is set aside are those of its move.
+            times: SampleTimes::new(if log.delivery.is_aside {
+                0
+            } else {
+                TOGETHER_MS
+            }),
             reserve: log
                 .delivery
                 .policy
@@ -98,18 +120,42 @@ impl TenantLanes {
         }
     }
 
-    /// Returns the memory that a piece counts for.
-    pub(crate) fn size(&self, piece: &Piece) -> usize {
-        (self.log.options.batching.form.weigh)(&piece.body).max(self.shared.bytes / IN_FLIGHT_MAX)
+    pub(crate) fn need(&self, position: Position, stamp_ms: u64, piece: &Piece) -> Need {
+        let bytes = (self.log.options.batching.form.weigh)(&piece.body);
+        // Metadata has no time, and nothing waits for late records.
+        let has_time = self.log.delivery.policy.has_samples
+            && piece.items > 0
+            && !self.late.contains(&position);
+        Need {
+            bytes: bytes.max(self.shared.bytes / IN_FLIGHT_MAX),
+            times: has_time.then_some(Times {
+                sample_ms: piece.newest_ms,
+                stamp_ms,
+            }),
+        }
     }
 
-    pub(crate) fn try_room(&self, size: usize) -> Option<OwnedSemaphorePermit> {
+    /// Returns true if the record has to wait for older samples. Their lane then does not wait for its request to fill up.
+    pub(crate) fn waits_for_older(&self, need: Need) -> bool {
+        let behind = need.times.and_then(|times| self.times.lane_behind(times));
+        let lane = behind.and_then(|index| self.lanes[index].0.as_ref());
+        lane.inspect(|lane| lane.hurry()).is_some()
+    }
+
+    pub(crate) fn try_room(&self, need: Need) -> Option<OwnedSemaphorePermit> {
+        if self.waits_for_older(need) {
+            return None;
+        }
         self.shared
-            .try_take(size)
-            .or_else(|| self.reserve.as_ref()?.try_take(size))
+            .try_take(need.bytes)
+            .or_else(|| self.reserve.as_ref()?.try_take(need.bytes))
     }
 
-    pub(crate) async fn room(&self, size: usize) -> OwnedSemaphorePermit {
+    pub(crate) async fn room(&self, need: Need) -> OwnedSemaphorePermit {
+        while self.waits_for_older(need) {
+            self.times.advanced.notified().await;
+        }
+        let size = need.bytes;
         let Some(reserve) = &self.reserve else {
             return self.shared.take(size).await;
         };
@@ -139,6 +185,7 @@ impl TenantLanes {
         if delivery.policy.requests_max.is_some() {
             self.limit.note_record(stamp_ms, delivery.share([&piece]));
         }
+        let times = self.need(position, stamp_ms, &piece).times;
         let is_late = self.late.remove(&position);
         let index = if is_late {
             self.lanes.len() - 1
@@ -165,7 +212,10 @@ impl TenantLanes {
         self.log.endpoint_log.account.read(piece.items.into());
         lane.push(Pending {
             is_intact: position >= self.log.first_new.load(Ordering::Relaxed),
-            _room: Some(room),
+            _room: Some(Claim {
+                _memory: room,
+                _time: times.map(|times| self.times.add(position, times, index)),
+            }),
             ..Pending::new(position, stamp_ms, piece)
         });
     }

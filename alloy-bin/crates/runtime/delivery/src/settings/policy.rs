@@ -26,6 +26,8 @@ pub struct Policy {
     pub(crate) segments: Segments,
     /// True if the records are pushes of Loki.
     pub(crate) has_lines: bool,
+    /// True if one store gets the records as samples, and refuses those that are far behind others.
+    pub(crate) has_samples: bool,
     /// The most requests of a log at the same time, if a lane that is behind may have several.
     pub(crate) requests_max: Option<usize>,
 }
@@ -83,6 +85,7 @@ impl Default for Policy {
             has_tenants: false,
             segments: Segments::Plain,
             has_lines: false,
+            has_samples: false,
             requests_max: None,
         }
     }
@@ -113,6 +116,15 @@ impl Policy {
     pub fn with_series(self) -> Self {
         Policy {
             has_series: true,
+            ..self.with_samples()
+        }
+    }
+
+    /// Declares that one store gets the records as samples, so that no lane may run far ahead of another.
+    #[doc(hidden)]
+    pub fn with_samples(self) -> Self {
+        Policy {
+            has_samples: true,
             ..self
         }
     }

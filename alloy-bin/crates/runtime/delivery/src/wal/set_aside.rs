@@ -28,7 +28,7 @@ use alloy_formats::telemetry::lane_key;
 use alloy_ownership::internal::lock;
 
 const PREFIX_BYTES: usize = 9;
-/// The most records from the oldest one that waits. The reader needs about 30 bytes of memory for each.
+/// The most records from the oldest one that waits. The reader needs about 60 bytes of memory for each.
 const RECORDS_MAX: u64 = 1 << 20;
 /// The window of the log. A tenant may be any number of records ahead of another.
 const WINDOW: u64 = u64::MAX / 2;

@@ -10,6 +10,7 @@ mod cluster;
 mod failing;
 mod far_store;
 mod group;
+mod hours;
 mod journal;
 mod kept;
 mod killed;
