@@ -63,8 +63,9 @@ groups:
         annotations:
           summary: "A request of {{ $labels.component_id }} on {{ $labels.instance }} keeps failing: {{ $labels.answer }}"
           description: >-
-            The data behind it waits in the WAL. Repair the endpoint. If it works and will never take some items, run
-            `alloy tools set-aside skip DIRECTORY` with the folder that `alloy doctor` names.
+            {{ if $labels.behind_tenant }}All other tenants wait behind the tenant {{ $labels.behind_tenant }}. Repair that tenant at the endpoint, or give up its data: run
+            `alloy tools set-aside skip --force DIRECTORY`{{ else }}The data behind it waits in the WAL. Repair the endpoint. If it works and will never take some items, run
+            `alloy tools set-aside skip DIRECTORY`{{ end }} with the folder that `alloy doctor` names.
       - alert: AlloyDataSetAside
         expr: alloy_endpoint_set_aside_items > 0
         for: 10m

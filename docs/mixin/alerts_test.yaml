@@ -41,6 +41,7 @@ tests:
     input_series:
       - { series: 'alloy_endpoint_blocked_seconds{instance="a", component_id="old", answer="status 500: no way"}', values: "0+60x10" }
       - { series: 'alloy_endpoint_blocked_seconds{instance="a", component_id="new", answer="status 503"}', values: "20x10" }
+      - { series: 'alloy_endpoint_blocked_seconds{instance="a", component_id="all", answer="status 429", behind_tenant="b"}', values: "0+60x10" }
     alert_rule_test:
       - eval_time: 6m
         alertname: AlloyDeliveryBlocked
@@ -51,6 +52,12 @@ tests:
               description: >-
                 The data behind it waits in the WAL. Repair the endpoint. If it works and will never take some items, run
                 `alloy tools set-aside skip DIRECTORY` with the folder that `alloy doctor` names.
+          - exp_labels: { severity: warning, instance: a, component_id: all, answer: "status 429", behind_tenant: b }
+            exp_annotations:
+              summary: "A request of all on a keeps failing: status 429"
+              description: >-
+                All other tenants wait behind the tenant b. Repair that tenant at the endpoint, or give up its data: run
+                `alloy tools set-aside skip --force DIRECTORY` with the folder that `alloy doctor` names.
   - name: a refused configuration
     interval: 1m
     input_series:

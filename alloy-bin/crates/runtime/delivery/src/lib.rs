@@ -424,6 +424,7 @@ impl Outbox {
         let refusal = refusal.map(|(_, reason)| format!("new data is {fate}: {reason}"));
         let outage = self.sender.endpoint_status().delay();
         let outage = outage.map(|delay| self.with_way_out(delay));
+        let outage = outage.or_else(|| self.waiting_tenants());
         let delays: Vec<String> = refusal
             .into_iter()
             .chain(outage)
@@ -441,13 +442,24 @@ impl Outbox {
     /// Adds the fate of the data to the description of a failure, and the command that gives up bad items.
     fn with_way_out(&self, failure: String) -> String {
         let mut text = failure + "; what is not delivered waits in the WAL";
-        if self.sender.endpoint_status().may_be_blocked() {
+        if let Some(waiting) = self.waiting_tenants() {
+            text += &format!("; {waiting}");
+        } else if self.sender.endpoint_status().may_be_blocked() {
             let folder = self.sender.options.directory.display();
             text += &format!(
                 "; if the endpoint works and will never take some items, run `alloy tools set-aside skip {folder}`"
             );
         }
         text
+    }
+
+    /// Says behind which tenant the others wait, and how to free them; `None` if they do not wait.
+    fn waiting_tenants(&self) -> Option<String> {
+        let tenant = self.sender.endpoint_status().first_tenant()?;
+        let folder = self.sender.options.directory.display();
+        Some(format!(
+            "all other tenants wait behind the tenant {tenant}; to give up its data, run `alloy tools set-aside skip --force {folder}`"
+        ))
     }
 
     /// Returns the number of records that are not delivered, with those that are set aside.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use alloy_wal::Position;
 
+use crate::sending::routes::Tenant;
 use crate::wal::endpoint_log::EndpointLog;
 use crate::{Clear, Clearance};
 use alloy_formats::telemetry::Origin;
@@ -14,6 +15,8 @@ use alloy_ownership::internal::lock;
 
 /// The interval at which a record is checked while an earlier one of its file is not delivered.
 const CHECK_INTERVAL: Duration = Duration::from_millis(25);
+/// The batches of a file that the ownership module announces at once. Later ones wait for the oldest.
+const BATCHES_MAX: usize = 256;
 
 /// Passes the records of one log to a [`Clearance`] in their order.
 pub(crate) struct FileOrder {
@@ -23,7 +26,7 @@ pub(crate) struct FileOrder {
 }
 
 /// The records of each file that are read and not reported as delivered. The window of the log limits their number.
-type Files = HashMap<u64, VecDeque<(Position, Origin)>>;
+type Files = HashMap<u64, VecDeque<(Position, Origin, Tenant)>>;
 
 /// The identity of a batch among those of its file.
 #[derive(PartialEq)]
@@ -51,13 +54,28 @@ impl FileOrder {
     }
 
     /// Notes the next record of the log.
-    pub(crate) fn read(&self, position: Position, origin: Origin) {
+    pub(crate) fn read(&self, position: Position, origin: Origin, tenant: Tenant) {
         let mut files = lock(&self.files);
         let records = files.entry(origin.key).or_default();
         // After a pause the undelivered records are read again.
-        if records.back().is_none_or(|(last, _)| *last < position) {
-            records.push_back((position, origin));
+        if records.back().is_none_or(|(last, ..)| *last < position) {
+            records.push_back((position, origin, tenant));
         }
+    }
+
+    /// Returns the tenants whose records will soon stop those of another tenant in the same file, each with true if they
+    /// do already.
+    pub(crate) fn in_the_way(&self) -> Vec<(Tenant, bool)> {
+        let in_the_way = |records: &VecDeque<(Position, Origin, Tenant)>| {
+            let (.., first) = records.front()?;
+            let pairs = records.iter().zip(records.iter().skip(1));
+            let later = pairs.filter(|(one, next)| BatchId::of(&one.1) != BatchId::of(&next.1));
+            let later = later.take(BATCHES_MAX).count();
+            let has_other = || records.iter().any(|(.., tenant)| tenant != first);
+            (later >= BATCHES_MAX / 4 * 3 && has_other())
+                .then(|| (first.clone(), later == BATCHES_MAX))
+        };
+        lock(&self.files).values().filter_map(in_the_way).collect()
     }
 
     /// Waits until it is known whether the first record of a lane may be sent.
@@ -81,7 +99,7 @@ impl FileOrder {
         if files
             .get(&origin.key)
             .and_then(VecDeque::back)
-            .is_some_and(|(last, _)| *last >= position)
+            .is_some_and(|(last, ..)| *last >= position)
         {
             self.report(&mut files, origin.key);
         } else {
@@ -98,12 +116,12 @@ impl FileOrder {
     /// Reports the acknowledged records at the beginning of a file. Returns the next batch.
     fn report(&self, files: &mut Files, key: u64) -> Option<BatchId> {
         let records = files.get_mut(&key)?;
-        while let Some((_, origin)) =
-            records.pop_front_if(|(position, _)| self.endpoint_log.is_delivered(*position))
+        while let Some((_, origin, _)) =
+            records.pop_front_if(|(position, ..)| self.endpoint_log.is_delivered(*position))
         {
             self.clearance.delivered(&origin);
         }
-        let oldest = records.front().map(|(_, origin)| BatchId::of(origin));
+        let oldest = records.front().map(|(_, origin, _)| BatchId::of(origin));
         if oldest.is_none() {
             files.remove(&key);
         }

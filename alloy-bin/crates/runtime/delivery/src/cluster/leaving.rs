@@ -33,9 +33,10 @@ impl Leaving<'_> {
         self.send(patience).await;
         if !self.destination.staying_members().is_empty() {
             let dissolving = self.logs.own.set_aside().dissolve();
-            let deadline = self.deadline.max(Instant::now() + HAND_OVER_TIME_MIN);
+            // The hand-over needs the other half, also for the records of healthy tenants.
+            let time = self.deadline.saturating_duration_since(Instant::now()) / 2;
             // The records that are left count as undelivered.
-            let _ = tokio::time::timeout_at(deadline, dissolving).await;
+            let _ = tokio::time::timeout(time.max(HAND_OVER_TIME_MIN), dissolving).await;
         }
         let before = self.logs.state().lag_records;
         link.input(|dispatcher, _| dispatcher.hand_over());

@@ -3,10 +3,12 @@
 
 mod attempt;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::Semaphore;
+use alloy_wal::Position;
+use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
 use super::aside::Skip;
@@ -15,7 +17,7 @@ use super::client::Client;
 use super::endpoint_status::EndpointStatus;
 use super::lane::{Lane, Pending};
 use super::pause::Pause;
-use super::routes::RouteName;
+use super::routes::{RouteName, Tenant};
 use super::search::Search;
 pub(crate) use super::sent::{Closing, Failure, Refused, Sent};
 use crate::cluster::file_order::FileOrder;
@@ -59,6 +61,8 @@ pub(crate) struct Delivery {
     pub(crate) protocol: Protocol,
     /// True if the log is that of the data that is set aside.
     pub(super) is_aside: bool,
+    /// The failing tenants that are in the way of others, each with the position before which its records are set aside.
+    pub(super) set_aside_before: watch::Sender<HashMap<Tenant, Position>>,
     requests: Semaphore,
 }
 
@@ -78,6 +82,7 @@ impl Delivery {
             requests: Semaphore::new(policy.requests_max.unwrap_or(lanes * REQUESTS_PER_LANE)),
             protocol: Protocol::of(&policy, options.endpoint.dialect),
             is_aside: false,
+            set_aside_before: watch::Sender::default(),
             endpoint_log,
             client,
             options,
@@ -215,13 +220,18 @@ impl Delivery {
         self.turns(piece).reset();
     }
 
-    /// Waits until the lane that has this piece may retry.
-    pub(crate) async fn wait(&self, tries: &mut Tries, piece: &Piece) -> Result<(), Closing> {
-        let turns = self.turns(piece);
+    /// Waits until the lane that begins with this record may retry, or has to set it aside.
+    pub(crate) async fn wait(&self, tries: &mut Tries, first: &Pending) -> Result<(), Closing> {
+        let turns = self.turns(&first.piece);
         let mut commands = self.client.skip.subscribe();
+        let mut ends = self.set_aside_before.subscribe();
+        let is_in_the_way =
+            async { while !self.is_to_set_aside(first) && ends.changed().await.is_ok() {} };
         tokio::select! {
+            biased;
             waited = self.closing.run_until_cancelled(tries.wait(&turns)) => waited.ok_or(Closing),
             _ = commands.changed() => Ok(()),
+            () = is_in_the_way => Ok(()),
         }
     }
 
@@ -285,27 +295,41 @@ impl Delivery {
         records
     }
 
-    /// Returns true if the piece moves to the data that is set aside, because its tenant has failed for long and
-    /// another has not.
-    ///
-    /// IMPORTANT: that data has no copy on another member, and the progress in a shared file would pass its lines.
-    pub(crate) fn is_to_set_aside(&self, piece: &Piece) -> bool {
+    /// Returns true if the endpoint takes the data of other tenants, while this one's fails or waits behind data that is
+    /// set aside.
+    pub(super) fn fails_alone(&self, tenant: &Tenant) -> bool {
         let Client {
             set_aside, routes, ..
         } = &*self.client;
-        let may_move = self.policy.has_tenants
-            && !self.is_aside
-            && !self.gate.is_in_cluster()
-            && piece.origin.is_none();
-        may_move
-            && (set_aside.precedes(piece)
-                || routes.fails_alone(&self.route(piece), self.options.tenant_patience))
-            && set_aside.has_room()
+        routes.fails_alone(&(tenant.clone(), None))
+            || set_aside.has_tenant(tenant) && routes.works()
+    }
+
+    /// Returns true also if no other tenant could be tried. An endpoint whose records name no tenant may have no other.
+    pub(super) fn may_fail_alone(&self, tenant: &Tenant) -> bool {
+        let is_only_one = || self.client.routes.is_only_failing(&(tenant.clone(), None));
+        self.fails_alone(tenant) || tenant.is_some() && is_only_one()
+    }
+
+    /// Returns true if the record moves to the data that is set aside, because its tenant fails alone and is in the way.
+    ///
+    /// IMPORTANT: that data has no copy on another member, and newer data on other members does not wait for it.
+    pub(crate) fn is_to_set_aside(&self, pending: &Pending) -> bool {
+        let tenant = &pending.piece.tenant;
+        let end = self.set_aside_before.borrow().get(tenant).copied();
+        end.is_some_and(|end| pending.record < end)
+            && self.fails_alone(tenant)
+            && self.client.set_aside.has_room()
     }
 
     /// Moves the records to the data that is set aside. After an error the batch has those that are left.
-    async fn set_aside(&self, batch: &mut Vec<Pending>) {
-        let mut pieces = Vec::from_iter(batch.iter().map(|pending| pending.piece.clone()));
+    async fn set_aside(&self, batch: &mut Vec<Pending>) -> Result<(), Closing> {
+        // The progress in a shared file passes these lines, so no other member sends them.
+        let without_origin = |pending: &Pending| Piece {
+            origin: None,
+            ..pending.piece.clone()
+        };
+        let mut pieces = Vec::from_iter(batch.iter().map(without_origin));
         let set_aside = &self.client.set_aside;
         let appended = set_aside.append(Level::Tenant, &mut pieces, Some(&self.endpoint_log));
         if let Err(error) = appended.await {
@@ -318,6 +342,15 @@ impl Delivery {
         let moved = Vec::from_iter(batch.drain(..batch.len() - pieces.len()));
         self.all_done(&moved);
         self.endpoint_log.note().await;
+        if batch.is_empty() {
+            return Ok(());
+        }
+        // The move has ended the lane's back-off, and would end the next one.
+        let back_off = tokio::time::sleep(self.options.retry.max_backoff);
+        self.closing
+            .run_until_cancelled(back_off)
+            .await
+            .ok_or(Closing)
     }
 
     fn status(&self) -> &EndpointStatus {
@@ -405,7 +438,7 @@ impl Delivery {
         tries: &mut Tries,
     ) -> Result<(), Closing> {
         if tries.is_waiting() {
-            self.wait(tries, &batch[0].piece).await?;
+            self.wait(tries, &batch[0]).await?;
         }
         if let Some(files) = &self.files {
             let cleared = lane.clear(std::mem::take(batch), files, self);
@@ -426,8 +459,8 @@ impl Delivery {
                 .discard(&DROPPED, items, "it will not be delivered");
             self.done(&pending);
         }
-        if !batch.is_empty() && batch.iter().all(|one| self.is_to_set_aside(&one.piece)) {
-            self.set_aside(batch).await;
+        if batch.first().is_some_and(|one| self.is_to_set_aside(one)) {
+            self.set_aside(batch).await?;
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use tokio::sync::watch;
 
+use super::routes::Tenant;
 use super::sent::Failure;
 use crate::refusals::answer::Obstacle;
 use alloy_cluster::timeouts::ANSWER_TIMEOUT;
@@ -30,11 +31,14 @@ struct State {
     refusal: Option<(Obstacle, String)>,
     /// The requests that have failed and are retried, oldest first. Without one, nothing is reported.
     retried: BTreeMap<u64, Retried>,
+    /// The tenant behind which the others wait, and the time since when they do.
+    first_tenant: Option<(Tenant, Timestamp)>,
 }
 
 #[derive(Debug)]
 struct Retried {
     since: Timestamp,
+    tenant: Tenant,
     answer: String,
     may_be_content: bool,
 }
@@ -101,6 +105,7 @@ impl EndpointStatus {
                 since: retried
                     .get(number)
                     .map_or_else(Timestamp::now, |known| known.since),
+                tenant: failure.route.0.clone(),
                 answer: match &failure.route.0 {
                     Some(tenant) => format!("{} (tenant {tenant})", failure.why),
                     None => failure.why.clone(),
@@ -109,6 +114,22 @@ impl EndpointStatus {
             };
             retried.insert(*number, entry);
         });
+    }
+
+    /// Sets the failing tenant whose records stop those of the others.
+    pub(crate) fn set_first_tenant(&self, tenant: Option<Tenant>) {
+        self.0.send_if_modified(|State { first_tenant, .. }| {
+            let is_new = first_tenant.as_ref().map(|(known, _)| known) != tenant.as_ref();
+            if is_new {
+                *first_tenant = tenant.map(|tenant| (tenant, Timestamp::now()));
+            }
+            is_new
+        });
+    }
+
+    /// Returns the name of that tenant.
+    pub(crate) fn first_tenant(&self) -> Option<String> {
+        self.0.borrow().first_tenant_name().map(str::to_owned)
     }
 
     /// Returns the different answers to the requests that are retried, oldest first.
@@ -169,16 +190,20 @@ impl EndpointStatus {
     /// Writes one metric for each kind of refusal that does not go away by itself, and one for a blocked request.
     pub(crate) fn collect(&self, page: &mut Page, labels: &[(&str, &str)]) {
         let state = self.0.borrow();
-        let blocked = state.blocked();
+        let blocked = match &state.first_tenant {
+            Some((tenant, _)) => state.retried.values().find(|one| one.tenant == *tenant),
+            None => state.blocked(),
+        };
+        let first_tenant = state.first_tenant_name().unwrap_or_default();
         let answer = blocked.map_or("", |blocked| &blocked.answer);
         let answer = String::from_iter(answer.chars().take(LABEL_CHARACTERS));
-        let seconds = blocked.map_or(0, |one| {
-            Timestamp::now().duration_since(one.since).as_secs()
-        });
+        let since = blocked.map(|one| one.since);
+        let since = since.or(state.first_tenant.as_ref().map(|(_, since)| *since));
+        let seconds = since.map_or(0, |since| Timestamp::now().duration_since(since).as_secs());
         page.labelled(labels, |page| {
             write_metrics! { page,
-                /// Time for which the oldest request has failed with an answer that one of its items may have caused.
-                gauge("alloy_endpoint_blocked_seconds", answer = answer.as_str()) = seconds.max(0) as u64,
+                /// Time for which the oldest request has failed with an answer that one of its items may have caused, or while other tenants wait behind it.
+                gauge("alloy_endpoint_blocked_seconds", answer = answer.as_str(), behind_tenant = first_tenant) = seconds.max(0) as u64,
             }
         });
         let refused = state
@@ -198,6 +223,11 @@ impl EndpointStatus {
 impl State {
     fn current_refusal(&self) -> Option<&(Obstacle, String)> {
         self.refusal.as_ref().filter(|_| !self.retried.is_empty())
+    }
+
+    fn first_tenant_name(&self) -> Option<&str> {
+        let (tenant, _) = self.first_tenant.as_ref()?;
+        Some(tenant.as_deref().unwrap_or("of the endpoint"))
     }
 
     fn blocked(&self) -> Option<&Retried> {

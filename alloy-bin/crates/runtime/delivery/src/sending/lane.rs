@@ -25,6 +25,8 @@ use alloy_ownership::internal::lock;
 pub(crate) struct Pending {
     /// The position to acknowledge. Only a whole record or the last part of a record has one.
     pub(crate) position: Option<u64>,
+    /// The position of the record, also for a part of it.
+    pub(crate) record: u64,
     pub(crate) piece: Piece,
     /// The time when the log accepted the record.
     pub(crate) stamp_ms: u64,
@@ -40,6 +42,7 @@ impl Pending {
     pub(crate) fn new(position: u64, stamp_ms: u64, piece: Piece) -> Self {
         Pending {
             position: Some(position),
+            record: position,
             piece,
             stamp_ms,
             since: Instant::now(),
@@ -52,6 +55,7 @@ impl Pending {
     pub(crate) fn part(&self, Part { body, items }: Part) -> Pending {
         Pending {
             position: None,
+            record: self.record,
             piece: Piece {
                 body,
                 items,

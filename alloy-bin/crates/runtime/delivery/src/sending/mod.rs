@@ -3,6 +3,7 @@
 //! | file | content |
 //! | --- | --- |
 //! | `sender.rs`, `reader.rs` | the tasks of one log; reads the log and fills the lanes |
+//! | `reader/failing_tenants.rs` | decides when the records of a failing tenant are set aside |
 //! | `tenant_lanes.rs` | the lanes and the memory of one tenant |
 //! | `sample_times.rs` | keeps these lanes within half an hour of each other |
 //! | `lane.rs` | a queue of records that are sent in order |
@@ -32,7 +33,7 @@ pub(crate) mod reader;
 pub(crate) mod request;
 mod request_limit;
 pub(crate) mod request_size;
-mod routes;
+pub(crate) mod routes;
 mod sample_times;
 mod search;
 pub(crate) mod sender;

@@ -1,5 +1,7 @@
 //! Reads the log from the first record that is not acknowledged, and fills the lanes of each tenant.
 
+mod failing_tenants;
+
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
@@ -14,6 +16,7 @@ use super::sender::Sender;
 use super::tenant_lanes::{Room, TenantLanes};
 use crate::Piece;
 use alloy_cluster::delivery::{Admission, Order};
+use alloy_cluster::timeouts::IDLE_INTERVAL;
 
 /// The wait for more records after the first one, if requests wait much longer than this to fill up. Each look into
 /// the log wakes a thread, which costs as much as reading a small record.
@@ -45,6 +48,10 @@ pub(crate) struct Reader {
     has_deferred: bool,
     /// The bytes that were read since the last wait for more.
     gathered: usize,
+    /// True if the tenants have to be checked even if no further record comes.
+    is_watching: bool,
+    /// The oldest undelivered record with its tenant, as far as it was looked up.
+    oldest: Option<(Position, Tenant)>,
 }
 
 impl Reader {
@@ -61,6 +68,8 @@ impl Reader {
             may_defer: false,
             has_deferred: false,
             gathered: 0,
+            is_watching: false,
+            oldest: None,
         }
     }
 
@@ -77,7 +86,13 @@ impl Reader {
         self.may_defer = delivery.policy.has_tenants;
         let mut next: Position = 0;
         let mut checked = Instant::now();
+        let mut tenants_checked = checked;
+        let has_tenants = delivery.policy.has_tenants && !delivery.is_aside;
         loop {
+            if has_tenants && tenants_checked.elapsed() >= IDLE_INTERVAL {
+                tenants_checked = Instant::now();
+                self.check_failing_tenants(next).await;
+            }
             if checked.elapsed() >= HELD_INTERVAL {
                 checked = Instant::now();
                 self.read_released().await;
@@ -112,6 +127,7 @@ impl Reader {
                     Item::Gap(gap) => endpoint_log.lost(gap),
                 }
                 next = end;
+                self.is_watching = has_tenants;
             }
         }
     }
@@ -142,7 +158,11 @@ impl Reader {
             let _ = tokio::time::timeout(HELD_INTERVAL, written).await;
             return;
         }
-        written.await;
+        if !self.is_watching {
+            written.await;
+        } else if tokio::time::timeout(IDLE_INTERVAL, written).await.is_err() {
+            return;
+        }
         let gathering = if std::mem::take(&mut self.gathered) < MANY_BYTES {
             GATHERING
         } else {
@@ -161,12 +181,13 @@ impl Reader {
             && let Some((
                 Piece {
                     origin: Some(origin),
+                    tenant,
                     ..
                 },
                 _,
             )) = Piece::decode(&record.payload)
         {
-            files.read(record.position, origin);
+            files.read(record.position, origin, tenant);
         }
         match self.log.delivery.gate.admit(&record) {
             Admission::Send => self.push(record, Order::Next).await,
@@ -264,8 +285,13 @@ impl Reader {
             }
         }
         self.tenants.insert(
-            tenant,
-            TenantLanes::new(self.log.clone(), self.tasks.clone(), self.room.clone()),
+            tenant.clone(),
+            TenantLanes::new(
+                self.log.clone(),
+                tenant,
+                self.tasks.clone(),
+                self.room.clone(),
+            ),
         );
     }
 

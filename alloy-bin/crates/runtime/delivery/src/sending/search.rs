@@ -197,10 +197,12 @@ impl<'a> Search<'a> {
             }
             if self.tries.is_waiting() {
                 self.items.shrink();
-                let piece = &self.items.record(0).piece;
-                self.delivery.wait(self.tries, piece).await?;
+                let first = self
+                    .items
+                    .record(self.items.unsettled().next().unwrap_or(0));
+                self.delivery.wait(self.tries, first).await?;
                 let may_send = |id| self.delivery.may_send(self.items.record(id));
-                if self.delivery.is_to_set_aside(piece) || !self.items.unsettled().all(may_send) {
+                if self.delivery.is_to_set_aside(first) || !self.items.unsettled().all(may_send) {
                     break;
                 }
             }

@@ -27,6 +27,8 @@ pub(crate) struct Sender {
     pub(crate) options: Arc<Options>,
     /// True if the log has the records of a member that has left.
     pub(crate) is_adopted: bool,
+    /// The end of the endpoint's own log when this one was opened.
+    pub(super) own_end_at_first: Position,
     pub(crate) delivery: Delivery,
     /// The number of callers that wait until everything is delivered.
     pub(crate) flushes: watch::Sender<usize>,
@@ -92,6 +94,7 @@ impl Sender {
         Sender {
             endpoint_log,
             is_adopted: false,
+            own_end_at_first: delivery.client.set_aside.own().written_end(),
             delivery,
             flushes: watch::Sender::new(0),
             hurry: Notify::new(),

@@ -1,5 +1,5 @@
 //! The lanes of one tenant in one log, and the memory for their records. All tenants share the log's memory, and each
-//! has a small reserve, so that a tenant whose requests fail cannot take everything.
+//! has a small reserve, so that no tenant can take everything. One that fails alone gets only its reserve.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::lane::{Lane, Pending};
 use super::request_limit::RequestLimit;
+use super::routes::Tenant;
 use super::sample_times::{Entry, SampleTimes, TOGETHER_MS, Times};
 use super::sender::Sender;
 use crate::Piece;
@@ -81,6 +82,7 @@ pub(super) struct Claim {
 /// The lanes of one tenant. Their tasks end when this is dropped and they have no request.
 pub(crate) struct TenantLanes {
     log: Arc<Sender>,
+    tenant: Tenant,
     tasks: Arc<Mutex<JoinSet<()>>>,
     /// Each lane that has got a record, with its last one. The last lane is for late records.
     lanes: Vec<(Option<Arc<Lane>>, Option<Position>)>,
@@ -96,7 +98,12 @@ pub(crate) struct TenantLanes {
 }
 
 impl TenantLanes {
-    pub(crate) fn new(log: Arc<Sender>, tasks: Arc<Mutex<JoinSet<()>>>, shared: Room) -> Self {
+    pub(crate) fn new(
+        log: Arc<Sender>,
+        tenant: Tenant,
+        tasks: Arc<Mutex<JoinSet<()>>>,
+        shared: Room,
+    ) -> Self {
         TenantLanes {
             lanes: vec![(None, None); log.options.batching.lanes.max(1) + 1],
             late: BTreeSet::new(),
@@ -115,6 +122,7 @@ impl TenantLanes {
                 .then(|| Room::new(shared.bytes / RESERVES)),
             deferred: BTreeMap::new(),
             log,
+            tenant,
             tasks,
             shared,
         }
@@ -146,9 +154,14 @@ impl TenantLanes {
         if self.waits_for_older(need) {
             return None;
         }
-        self.shared
-            .try_take(need.bytes)
-            .or_else(|| self.reserve.as_ref()?.try_take(need.bytes))
+        let Some(reserve) = &self.reserve else {
+            return self.shared.try_take(need.bytes);
+        };
+        if !self.log.delivery.is_aside && self.log.delivery.fails_alone(&self.tenant) {
+            return reserve.try_take(need.bytes);
+        }
+        let shared = self.shared.try_take(need.bytes);
+        shared.or_else(|| reserve.try_take(need.bytes))
     }
 
     pub(crate) async fn room(&self, need: Need) -> OwnedSemaphorePermit {

@@ -27,8 +27,7 @@ pub struct Options {
     pub batching: Batching,
     /// The disk space and the times that the log may use.
     pub log: LogLimits,
-    /// The time after which a tenant is set aside, if all its requests fail while the endpoint takes
-    /// those of other tenants. Until then it can delay theirs. A member of a cluster sets no tenant aside.
+    /// This has no effect. A failing tenant is set aside when it is about to stop the others.
     pub tenant_patience: Duration,
     /// Decides whether this node sends a record that other nodes may send too.
     pub clearance: Option<Arc<dyn Clearance>>,
@@ -213,8 +212,7 @@ pub struct LogLimits {
 }
 
 impl Options {
-    /// The default of `tenant_patience`: long enough for an operator who is watching to fix the
-    /// problem.
+    /// The default of `tenant_patience`.
     pub const TENANT_PATIENCE: Duration = Duration::from_secs(300);
 }
 

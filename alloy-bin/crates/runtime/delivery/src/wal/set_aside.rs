@@ -100,6 +100,11 @@ impl SetAside {
         Ok(set_aside)
     }
 
+    /// Returns the endpoint's own log.
+    pub(crate) fn own(&self) -> &EndpointLog {
+        &self.own
+    }
+
     pub(crate) fn log(&self) -> Option<&Arc<EndpointLog>> {
         self.log.get()
     }
@@ -115,9 +120,19 @@ impl SetAside {
 
     /// Returns true if older data of the piece's lane waits here.
     pub(crate) fn precedes(&self, piece: &Piece) -> bool {
+        self.has_lane(&self.lane_of(piece))
+    }
+
+    /// Returns true if data of any lane of the tenant waits here.
+    pub(crate) fn has_tenant(&self, tenant: &Option<Arc<str>>) -> bool {
+        let mut lanes = 0..self.options.batching.lanes.max(1);
+        self.log().is_some() && lanes.any(|index| self.has_lane(&(tenant.clone(), index)))
+    }
+
+    fn has_lane(&self, lane: &LaneName) -> bool {
         let Some(log) = self.log() else { return false };
         let state = lock(&self.state);
-        let last = state.last_records.get(&self.lane_of(piece));
+        let last = state.last_records.get(lane);
         !state.is_closed && last.is_some_and(|position| !log.is_delivered(*position))
     }
 

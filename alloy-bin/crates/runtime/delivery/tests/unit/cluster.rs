@@ -637,7 +637,6 @@ async fn the_drops_of_an_ha_tracker_are_a_loss_only_in_a_cluster() {
 async fn a_tenant_that_fails_alone_keeps_its_copy_and_survives_its_member() {
     let mut world = World::new().await;
     world.policy = world.policy.with_tenants();
-    world.options.tenant_patience = Duration::ZERO;
     let store = store::Store::of(&mut world).await;
     store.refuse(|sample| (sample.tenant == "a").then_some((503, "")));
     let ([one, _two], [crashing, _sending]) = pair(&world, DEFAULT).await;
@@ -659,6 +658,37 @@ async fn a_tenant_that_fails_alone_keeps_its_copy_and_survives_its_member() {
         (of_tenant.count() == 3).then_some(())
     };
     eventually("the other member sends the copy", is_stored).await;
+}
+
+/// The records that wait for the adopted ones are in no lane, and would fill the log.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failing_tenant_stops_no_other_on_the_member_that_has_adopted_its_backlog() {
+    let mut world = World::new().await;
+    world.policy = world.policy.with_tenants();
+    let log = &mut world.options.log;
+    (log.segment_bytes, log.max_bytes) = (64 << 10, Some(2 << 20));
+    let store = store::Store::of(&mut world).await;
+    store.refuse(|sample| (sample.tenant == "a").then_some((503, "")));
+    let ([one, two], [leaving, _sending]) = pair(&world, DEFAULT).await;
+    let of_tenant = |number| Piece {
+        tenant: Some("a".into()),
+        ..record("test", shared_lane(1), number)
+    };
+    one.outbox.accept(&[0, 1, 2].map(of_tenant)).await.unwrap();
+    store.gets(5).await;
+    one.leave(leaving, PATIENCE).await;
+    two.outbox.accept(&[3, 4].map(of_tenant)).await.unwrap();
+    two.holds(2).await;
+    // These are twice as large as the log.
+    for number in 0..500 {
+        let accept = async || two.outbox.accept(&[large_record(number)]).await.ok();
+        eventually("the log has room", accept).await;
+    }
+    store.has(1000).await;
+    assert_eq!(two.outbox.sender.set_aside().items(), 5);
+    store.refuse(|_| None);
+    store.has(1005).await;
+    store.assert_order();
 }
 
 #[tokio::test(flavor = "multi_thread")]

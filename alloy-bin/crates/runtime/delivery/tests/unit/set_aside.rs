@@ -17,6 +17,8 @@ struct Setup {
     store: Store,
     account: Account,
     outbox: Outbox,
+    /// The number of records of the tenant `filler`.
+    filled: AtomicU64,
 }
 
 impl Setup {
@@ -25,7 +27,8 @@ impl Setup {
         world.policy = Policy::default().with_series().with_tenants();
         world.options.batching.max_items = 1000;
         world.options.batching.deadline = Duration::ZERO;
-        world.options.tenant_patience = Duration::ZERO;
+        let log = &mut world.options.log;
+        (log.segment_bytes, log.max_bytes) = (64 << 10, Some(640 << 10));
         prepare(&mut world.options);
         let store = Store::of(&mut world).await;
         store.check_order();
@@ -37,6 +40,7 @@ impl Setup {
             store,
             account,
             outbox,
+            filled: 0.into(),
         }
     }
 
@@ -60,7 +64,29 @@ impl Setup {
         self.store.gets(10).await;
         assert_eq!(self.outbox.log().lag_records, 2, "this may be an outage");
         self.scrape(0..1).await;
-        self.has_aside(24).await;
+        self.fill_until_aside(24).await;
+    }
+
+    /// Adds records of a healthy tenant until the failing ones are in their way, and this number of items is set aside.
+    async fn fill_until_aside(&self, items: u64) {
+        eventually("the records are in the way", async || {
+            let log = self.outbox.log();
+            if log.lag_bytes <= log.limit_bytes / 3 {
+                let piece = Piece {
+                    tenant: Some("filler".into()),
+                    ..large_record(self.filled.fetch_add(1, Ordering::Relaxed) as i64)
+                };
+                self.outbox.accept(&[piece]).await.unwrap();
+            }
+            (self.outbox.sender.set_aside().items() == items).then_some(())
+        })
+        .await;
+        self.has_aside(items).await;
+    }
+
+    /// Returns the number of stored samples, without those of the tenant `filler`.
+    fn stored(&self) -> usize {
+        self.store.stored().len() - 2 * count(&self.filled) as usize
     }
 
     /// Starts anew with this data set aside. Each piece has its level.
@@ -131,7 +157,7 @@ async fn a_failing_tenant_waits_in_order_through_a_restart_and_stops_no_other() 
         setup.outbox = setup.account.scope(setup.world.open()).await;
         let sending = setup.send();
         setup.scrape_tenant(2..50).await;
-        setup.has_aside(12 * 50).await;
+        setup.fill_until_aside(12 * 50).await;
         setup.store.refuse(|_| None);
         setup.scrape_tenant(50..60).await;
         setup.has_aside(0).await;
@@ -140,7 +166,7 @@ async fn a_failing_tenant_waits_in_order_through_a_restart_and_stops_no_other() 
         })
         .await;
         sending.stop().await;
-        assert_eq!(setup.store.stored().len(), 12 * 61, "{status}");
+        assert_eq!(setup.stored(), 12 * 61, "{status}");
         setup.store.assert_order();
         assert_eq!(setup.account.balance().waiting, 0);
         let folder = SetAsideFolder::of_log(&setup.world.options.directory);
@@ -149,35 +175,93 @@ async fn a_failing_tenant_waits_in_order_through_a_restart_and_stops_no_other() 
 }
 
 #[tokio::test]
-async fn a_tenant_that_outgrows_its_queue_makes_its_source_wait_and_loses_nothing() {
-    let setup = Setup::new(|options| {
-        (options.log.segment_bytes, options.log.max_bytes) = (64 << 10, Some(640 << 10));
-        options.batching.max_items = 4;
+async fn a_failing_tenant_stays_in_the_log_while_it_is_in_the_way_of_no_other() {
+    let setup = Setup::new(|_| ()).await;
+    let sending = setup.send();
+    setup.scrape_tenant(0..2).await;
+    setup.store.gets(5).await;
+    setup.scrape(0..1).await;
+    // These take several checks of the reader.
+    setup.store.gets(60).await;
+    assert_eq!((setup.outbox.log().lag_records, setup.stored()), (2, 12));
+    sending.crash().await;
+}
+
+#[tokio::test]
+async fn nothing_is_set_aside_while_all_tenants_fail() {
+    let setup = Setup::new(|_| ()).await;
+    let sending = setup.send();
+    setup.scrape_tenant(0..2).await;
+    setup.store.gets(5).await;
+    setup.scrape(0..1).await;
+    setup.store.has(12).await;
+    setup.store.gets(setup.store.requests() + 5).await;
+    setup.store.refuse(|_| Some((503, "")));
+    setup.scrape(1..2).await;
+    eventually("both tenants fail", async || {
+        (setup.outbox.sender.endpoint_status().answers().len() == 2).then_some(())
     })
     .await;
+    let mut time = 2;
+    while setup.outbox.accept(&[large_record(time)]).await.is_ok() {
+        time += 1;
+    }
+    setup.store.gets(setup.store.requests() + 100).await;
+    assert_eq!(setup.outbox.sender.set_aside().items(), 0);
+    assert_eq!(setup.outbox.sender.endpoint_status().first_tenant(), None);
+    sending.crash().await;
+}
+
+#[tokio::test]
+async fn a_tenant_that_outgrows_its_queue_is_named_makes_its_source_wait_and_loses_nothing() {
+    let setup = Setup::new(|options| options.batching.max_items = 4).await;
     let sending = setup.send();
     setup.set_tenant_aside().await;
     let accept = async |time| setup.outbox.accept(&[of_tenant(large_record(time))]).await;
-    let mut time = 0;
-    while setup.outbox.sender.set_aside().has_room() {
-        accept(time).await.unwrap();
-        time += 1;
-        let is_moved = || setup.outbox.log().lag_records == 0;
-        let is_full = || !setup.outbox.sender.set_aside().has_room();
-        eventually("it is moved", async || {
-            (is_moved() || is_full()).then_some(())
-        })
-        .await;
-    }
-    while accept(time).await.is_ok() {
-        time += 1;
-    }
+    let time = std::cell::Cell::new(0);
+    let delay = eventually("the others wait", async || {
+        time.set(time.get() + i64::from(accept(time.get()).await.is_ok()));
+        let delay = setup.outbox.delay()?;
+        let is_full = !setup.outbox.sender.set_aside().has_room();
+        (is_full && delay.contains("all other tenants wait behind the tenant a;")).then_some(delay)
+    })
+    .await;
+    assert!(delay.contains("skip --force"), "{delay}");
     assert!(setup.outbox.sender.set_aside().state().lag_bytes < 400 << 10);
     setup.store.refuse(|_| None);
     setup.has_aside(0).await;
+    eventually("it is over", async || {
+        let first = setup.outbox.sender.endpoint_status().first_tenant();
+        first.is_none().then_some(())
+    })
+    .await;
     sending.stop().await;
-    assert_eq!(setup.store.stored().len() as i64, 36 + 2 * time);
+    assert_eq!(setup.stored() as i64, 36 + 2 * time.get());
     setup.store.assert_order();
+}
+
+#[tokio::test]
+async fn the_others_pass_the_window_although_the_failing_tenant_is_in_a_long_back_off() {
+    let setup = Setup::new(|options| {
+        (options.log.segment_bytes, options.log.max_bytes) = (1 << 20, Some(256 << 20));
+        options.retry.max_backoff = LONG;
+        options.batching.max_items = 10_000;
+    })
+    .await;
+    let sending = setup.send();
+    setup.scrape_tenant(0..2).await;
+    setup.store.gets(1).await;
+    setup.scrape(0..1).await;
+    eventually("the back-off is long", async || {
+        (setup.store.failures() >= 11).then_some(())
+    })
+    .await;
+    let records = vec![record("test", 8, 0); 1024];
+    for _ in 0..65 {
+        setup.outbox.accept(&records).await.unwrap();
+    }
+    setup.has_aside(24).await;
+    sending.crash().await;
 }
 
 #[tokio::test]
@@ -203,7 +287,10 @@ async fn the_data_of_a_member_that_leaves_goes_back_into_its_log() {
     setup.store.refuse(|_| None);
     setup.has_aside(0).await;
     sending.stop().await;
-    assert_eq!(count(&setup.outbox.figures().sent_items), 36);
+    assert_eq!(
+        count(&setup.outbox.figures().sent_items),
+        36 + count(&setup.filled)
+    );
     setup.store.assert_order();
 }
 

@@ -139,7 +139,6 @@ async fn the_progress_in_a_shared_file_does_not_pass_a_tenant_that_is_behind() {
     let (mut world, store) = world().await;
     let progress = Arc::new(Progress::default());
     world.options.clearance = Some(progress.clone());
-    world.options.tenant_patience = Duration::ZERO;
     world.options.batching.deadline = Duration::ZERO;
     store.refuse(|sample| (sample.tenant == "limited").then_some((429, "")));
     let outbox = world.open().await;
@@ -180,4 +179,41 @@ async fn the_progress_in_a_shared_file_does_not_pass_a_tenant_that_is_behind() {
     bounded(outbox.flush(PATIENCE)).await;
     sending.stop().await;
     assert_eq!(*progress.0.lock().unwrap(), [0, 1, 2]);
+}
+
+#[tokio::test]
+async fn a_failing_tenant_leaves_a_shared_file_only_if_it_would_stop_another_one_in_it() {
+    for (file_of_other, aside) in [(1, 100), (2, 0)] {
+        let (mut world, store) = world().await;
+        world.options.clearance = Some(Arc::new(Progress::default()));
+        world.options.batching.deadline = Duration::ZERO;
+        store.refuse(|sample| (sample.tenant == "limited").then_some((429, "")));
+        let outbox = world.open().await;
+        let batch = |tenant, key, sequence: u64| Piece {
+            origin: Some(Origin {
+                component: "files".into(),
+                key,
+                tenure: 1,
+                sequence,
+                base_ns: sequence as i64,
+                batch: Bytes::from_static(b"batch"),
+            }),
+            ..of(tenant, record("test", 7, sequence as i64))
+        };
+        let limited = (0..200 - aside).map(|sequence| batch("limited", 1, sequence));
+        let quiet = (200..300).map(|sequence| batch("quiet", file_of_other, sequence));
+        let pieces = Vec::from_iter(limited.chain(quiet));
+        outbox.accept(&pieces).await.unwrap();
+        let sending = send(&outbox);
+        store.has(100).await;
+        store.gets(store.requests() + 60).await;
+        eventually("its lines have moved or stay", async || {
+            (outbox.sender.set_aside().items() == aside).then_some(())
+        })
+        .await;
+        store.refuse(|_| None);
+        store.has(pieces.len()).await;
+        sending.stop().await;
+        store.assert_order();
+    }
 }

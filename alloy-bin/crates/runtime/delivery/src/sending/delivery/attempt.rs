@@ -111,7 +111,7 @@ impl Delivery {
                         after,
                         route: self.route(&batch[0].piece),
                     };
-                    self.failed(batch, &failure);
+                    self.failed(batch, &failure, began);
                     return Ok(Sent::Failed(failure));
                 }
             }
@@ -119,14 +119,14 @@ impl Delivery {
     }
 
     /// Counts and reports a failure.
-    fn failed(&self, batch: &[Pending], failure: &Failure) {
+    fn failed(&self, batch: &[Pending], failure: &Failure, began: Instant) {
         add(&self.endpoint_log.metrics().retried_items, items(batch));
         if failure.may_be_size() {
             self.client.size.failed(items(batch) as usize);
         }
         self.status().refuses(failure.obstacle, &failure.why);
         if !self.is_aside {
-            self.client.routes.failed(failure.route.clone());
+            self.client.routes.failed(failure.route.clone(), began);
         }
     }
 
