@@ -116,6 +116,7 @@ impl Delivery {
             if self.needs_search(&batch, lane) {
                 break None;
             }
+            lane.invariants.check_not_overtaken(&batch, &batch[0], self);
             match self.send(lane, &batch).await? {
                 Sent::Taken => {
                     self.client.size.taken(items(&batch) as usize);

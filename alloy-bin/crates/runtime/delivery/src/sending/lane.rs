@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::backoff::Tries;
 use super::delivery::Delivery;
+use super::invariants::{Invariants, check_order};
 use super::request_limit::RequestLimit;
 use super::search::Quarantine;
 use super::sender::Sender;
@@ -27,6 +28,8 @@ pub(crate) struct Pending {
     pub(crate) position: Option<u64>,
     /// The position of the record, also for a part of it.
     pub(crate) record: u64,
+    /// The place of the record among those of its lane, for `invariants.rs`.
+    pub(super) number: u64,
     pub(crate) piece: Piece,
     /// The time when the log accepted the record.
     pub(crate) stamp_ms: u64,
@@ -43,6 +46,7 @@ impl Pending {
         Pending {
             position: Some(position),
             record: position,
+            number: 0,
             piece,
             stamp_ms,
             since: Instant::now(),
@@ -56,6 +60,7 @@ impl Pending {
         Pending {
             position: None,
             record: self.record,
+            number: self.number,
             piece: Piece {
                 body,
                 items,
@@ -92,6 +97,7 @@ pub(crate) struct Lane {
     queue: Mutex<Queue>,
     changed: Notify,
     quarantine: Mutex<Quarantine>,
+    pub(super) invariants: Invariants,
     /// The limit that the lanes of the tenant share.
     pub(super) limit: Arc<RequestLimit>,
     /// True if all records of the lane are behind the high-water marks of their keys.
@@ -111,12 +117,14 @@ impl Lane {
             queue: Mutex::default(),
             changed: Notify::new(),
             quarantine: Mutex::default(),
+            invariants: Invariants::default(),
             limit,
             is_late: false,
         }
     }
 
-    pub(crate) fn push(&self, pending: Pending) {
+    pub(crate) fn push(&self, mut pending: Pending) {
+        pending.number = self.invariants.next_number();
         lock(&self.queue).records.push_back(pending);
         self.changed.notify_one();
     }
@@ -160,6 +168,7 @@ impl Lane {
     /// Returns records to the front of the queue.
     pub(crate) fn put_back(&self, records: Vec<Pending>) {
         let mut queue = lock(&self.queue);
+        check_order(records.iter().chain(queue.records.front()));
         records
             .into_iter()
             .rev()

@@ -18,6 +18,18 @@
 //! | `client.rs` | one POST and the meaning of its answer |
 //! | `otlp.rs` | one POST for OTLP, which has its own status codes |
 //! | `endpoint_status.rs` | whether an endpoint takes data, for health and metrics |
+//! | `invariants.rs` | checks the following in builds with debug assertions |
+//!
+//! # Invariants
+//!
+//! The records of a source always take the same lane of their tenant, unless they are late already. In each lane:
+//!
+//! 1. A request has the records of one tenant.
+//! 2. Records keep the order in which they have entered, in the queue and in each request.
+//! 3. A series or stream is in at most one request at a time. Spans need no order.
+//! 4. No record is sent after the endpoint has taken a later one with one of its series. Only a search, which tests
+//!    single items, may do that.
+//! 5. Requests side by side acknowledge the records of a shared target in their order.
 
 mod aside;
 pub(crate) mod backoff;
@@ -25,6 +37,7 @@ pub(crate) mod client;
 pub(crate) mod delivery;
 pub(crate) mod endpoint_status;
 mod extra_requests;
+mod invariants;
 pub(crate) mod lane;
 #[cfg(feature = "otelcol")]
 pub(crate) mod otlp;

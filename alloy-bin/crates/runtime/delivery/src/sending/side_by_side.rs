@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use super::backoff::Tries;
 use super::delivery::{Closing, Delivery, Sent};
+use super::invariants::check_acknowledged;
 use super::lane::{Lane, Pending};
 use super::request_limit::Place;
 use super::sender::Sender;
@@ -86,13 +87,20 @@ impl SideBySide {
             lane.put_back(batch);
             return None;
         };
+        let oldest = self.records.first().map_or(&batch[0], |record| &record.0);
+        lane.invariants
+            .check_not_overtaken(&batch, oldest, delivery);
         let copy = Vec::from_iter(batch.iter().map(|one| one.part(one.content())));
         if !self.tasks.is_empty() {
             self.extra.push((lane.limit.extra(), permit));
         }
         let (sender, lane) = (sender.clone(), lane.clone());
         let task = self.tasks.spawn(alloy_system::essential(async move {
-            sender.delivery.send(&lane, &copy).await
+            let sent = sender.delivery.send(&lane, &copy).await;
+            if matches!(sent, Ok(Sent::Taken)) {
+                lane.invariants.note_taken(&copy, &sender.delivery);
+            }
+            sent
         }));
         for (pending, series) in batch.into_iter().zip(series) {
             self.records.push((pending, series, task.id()));
@@ -147,6 +155,7 @@ impl SideBySide {
     /// the slots before it are delivered.
     fn acknowledge(&mut self, taken: Id, delivery: &Delivery) {
         let (mut items, mut waiting) = (0, HashSet::new());
+        let mut acknowledged = Vec::new();
         self.records.retain_mut(|(pending, series, task)| {
             if *task == taken {
                 items += pending.piece.items as usize;
@@ -159,8 +168,10 @@ impl SideBySide {
             }
             series.iter().for_each(|one| _ = self.series.remove(one));
             delivery.done(pending);
+            acknowledged.extend(cfg!(debug_assertions).then_some((lane, pending.number)));
             false
         });
+        check_acknowledged(&acknowledged, self.records.iter().map(|record| &record.0));
         delivery.client.size.taken(items);
     }
 }

@@ -155,6 +155,7 @@ impl Delivery {
             .ok_or(Closing)?;
         self.endpoint_log.noted().await;
         let metrics = self.endpoint_log.metrics();
+        let _under_way = lane.invariants.begin(batch, self);
         let began = Instant::now();
         let begun = lane.limit.begin();
         let post = self.client.post(
