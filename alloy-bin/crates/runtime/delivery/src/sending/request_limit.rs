@@ -1,6 +1,8 @@
 //! The number of requests that one tenant may have at a time. Each lane may always have one. Beyond that, the limit is
-//! the lower of two numbers, both for one *shortest* round trip: the requests that the tenant needs, and twice those that
-//! the endpoint takes. A delay that the requests cause themselves is not in the shortest round trip, so it adds none.
+//! the lower of two numbers: the requests that the tenant needs, and twice those that the endpoint takes.
+//!
+//! Both are counted for an *unloaded* round trip, which lacks the delay that extra requests cause. So that delay adds no
+//! further ones. A backlog counts only for the *shortest* round trip so far, which also lacks the delay of other senders.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -9,16 +11,20 @@ use tokio::time::Instant;
 
 use alloy_ownership::internal::lock;
 
-/// The multiple of the arriving requests that a tenant needs without a backlog. Scrapes come in bursts, and a failure
-/// stops a lane for two round trips.
-const HEADROOM: f64 = 3.0;
+/// The multiple of the arriving requests that a tenant needs to keep up, because scrapes come in bursts and answers vary.
+const HEADROOM: f64 = 2.0;
+/// The same for the shortest round trip, before the backlog is added.
+const HEADROOM_AT_SHORTEST: f64 = 3.0;
 /// The time in which a tenant tries to deliver its backlog, as in Prometheus.
 const CATCH_UP: Duration = Duration::from_secs(20);
 /// The multiple of the taken requests that may be under way. It is the growth in each round trip, and bounds the delay
 /// that the requests cause.
 const GROWTH: f64 = 2.0;
-/// The factor from which two round trips or two rates differ by more than chance.
-const MARGIN: f64 = 1.5;
+/// The factor from which two round trips or two rates differ by more than chance. From 4/3 on, one request would not
+/// grow to two, so it has to be below that.
+const MARGIN: f64 = 1.25;
+/// The number of requests over which the round trip is averaged. With 8, its lowest value is only half of the mean.
+const AVERAGED: u32 = 32;
 /// Arrivals are counted over one to two of these windows.
 const WINDOW_MS: u64 = 30_000;
 
@@ -39,10 +45,12 @@ struct State {
     /// The numbers of extra requests that were begun, and of full requests that were taken.
     extra_total: u64,
     taken_total: u64,
-    /// The moving average of the time for a full request, and its lowest value. They are zero before the first one.
+    /// The moving average of the time for a full request. It is zero before the first one.
     round_trip: Duration,
+    /// Its lowest value since it was last measured anew, and of all time.
+    unloaded: Duration,
     shortest: Duration,
-    /// The moving average of the requests that the endpoint takes in the shortest round trip.
+    /// The moving average of the requests that the endpoint takes in the unloaded round trip.
     carried: f64,
 }
 
@@ -89,11 +97,13 @@ impl RequestLimit {
     /// Returns true if a lane whose oldest record has this age may begin a further request.
     pub(super) fn allows_extra(&self, lag: Duration) -> bool {
         let state = lock(&self.state);
-        let needed = state.arriving() * (HEADROOM + lag.div_duration_f64(CATCH_UP));
+        let to_keep_up = HEADROOM * state.arriving(state.unloaded);
+        let to_catch_up = HEADROOM_AT_SHORTEST + lag.div_duration_f64(CATCH_UP);
+        let needed = to_keep_up.max(to_catch_up * state.arriving(state.shortest));
         let limit = needed.ceil().min((GROWTH * state.carried).round());
         state.busy_lanes + state.extra < limit as usize
             && state.round_trip < self.round_trip_max
-            && !state.is_shortest_in_doubt()
+            && !state.is_unloaded_in_doubt()
     }
 
     pub(super) fn busy_lane(self: &Arc<Self>) -> Place {
@@ -123,14 +133,18 @@ impl RequestLimit {
         let elapsed = begun.at.elapsed().max(Duration::from_micros(1));
         let mut state = lock(&self.state);
         let had_no_extra = begun.extra_ended == state.extra_total;
-        if state.shortest.is_zero() || had_no_extra && state.is_shortest_in_doubt() {
-            (state.round_trip, state.shortest) = (elapsed, elapsed);
+        if state.round_trip.is_zero() {
+            (state.round_trip, state.unloaded, state.shortest) = (elapsed, elapsed, elapsed);
+        } else if had_no_extra && state.is_unloaded_in_doubt() {
+            state.unloaded = (state.unloaded + elapsed) / 2;
+            state.round_trip = state.unloaded;
         }
-        state.round_trip = (state.round_trip * 7 + elapsed) / 8;
+        state.round_trip = (state.round_trip * (AVERAGED - 1) + elapsed) / AVERAGED;
+        state.unloaded = state.unloaded.min(state.round_trip);
         state.shortest = state.shortest.min(state.round_trip);
         state.taken_total += 1;
         let taken = (state.taken_total - begun.taken_total) as f64;
-        let carried = taken * state.shortest.div_duration_f64(elapsed).min(1.0);
+        let carried = taken * state.unloaded.div_duration_f64(elapsed).min(1.0);
         state.note_carried(carried);
     }
 
@@ -147,15 +161,16 @@ impl RequestLimit {
 }
 
 impl State {
-    /// Returns the requests that arrive in the shortest round trip.
-    fn arriving(&self) -> f64 {
-        self.arrivals.per_second() * self.shortest.as_secs_f64()
+    /// Returns the requests that arrive in this time.
+    fn arriving(&self, time: Duration) -> f64 {
+        self.arrivals.per_second() * time.as_secs_f64()
     }
 
     /// Returns true if the answers have become slower, and the tenant hardly keeps up. Either the endpoint is crowded, or
     /// it is further away now. A request without extra ones beside it tells which.
-    fn is_shortest_in_doubt(&self) -> bool {
-        self.round_trip > self.shortest.mul_f64(MARGIN) && self.carried < MARGIN * self.arriving()
+    fn is_unloaded_in_doubt(&self) -> bool {
+        self.round_trip > self.unloaded.mul_f64(MARGIN)
+            && self.carried < MARGIN * self.arriving(self.unloaded)
     }
 
     fn note_carried(&mut self, requests: f64) {

@@ -1,8 +1,8 @@
 //! Sends the next requests of a lane that is behind at the same time. A series is in only one of the records that are
 //! under way, so no sample can overtake another, and any of these requests can be repeated. Spans have no order.
 //!
-//! After the first request that is not taken, no further one begins. The rest goes back to the lane, which retries or
-//! splits that request alone, and then sends side by side again.
+//! A single failure is repeated once beside the other requests. After any other request that is not taken, no further
+//! one begins. The rest goes back to the lane, which retries or splits that request alone, and then goes on side by side.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -12,11 +12,12 @@ use tokio::task::{Id, JoinSet};
 use tokio::time::Instant;
 
 use super::backoff::Tries;
-use super::delivery::{Closing, Delivery, Sent};
+use super::delivery::{Closing, Delivery, Failure, Sent};
 use super::invariants::check_acknowledged;
 use super::lane::{Lane, Pending};
 use super::request_limit::Place;
 use super::sender::Sender;
+use crate::refusals::answer::Obstacle;
 use alloy_formats::telemetry::is_shared_lane;
 use alloy_formats::{SeriesKey, SeriesList};
 use alloy_ownership::internal::lock;
@@ -34,6 +35,8 @@ struct SideBySide {
     tasks: JoinSet<Result<Sent, Closing>>,
     /// The permissions of the tenant and of the endpoint for each task but one.
     extra: Vec<(Place, Arc<()>)>,
+    /// The tasks that repeat a request.
+    repeats: HashSet<Id>,
 }
 
 /// Sends as long as the lane has requests that can overlap. The lane must have no other request.
@@ -45,11 +48,21 @@ pub(super) async fn send_backlog(sender: &Arc<Sender>, lane: &Arc<Lane>, tries: 
         return;
     }
     let mut requests = SideBySide::default();
-    let mut is_well = true;
+    let (mut is_well, mut was_taken) = (true, true);
     loop {
         while is_well && requests.begin(sender, lane).is_some() {}
         // A task that has panicked has made the component fail.
         let ended = requests.tasks.join_next_with_id().await;
+        let is_taken = matches!(ended, Some(Ok((_, Ok(Sent::Taken)))));
+        let follows_success = std::mem::replace(&mut was_taken, is_taken);
+        if let Some(Ok((task, Ok(Sent::Failed(failure))))) = &ended
+            && is_well
+            && follows_success
+            && requests.may_repeat(*task, failure)
+        {
+            requests.repeat(*task, sender, lane);
+            continue;
+        }
         requests.extra.pop();
         match ended {
             Some(Ok((task, Ok(Sent::Taken)))) => {
@@ -90,22 +103,59 @@ impl SideBySide {
         let oldest = self.records.first().map_or(&batch[0], |record| &record.0);
         lane.invariants
             .check_not_overtaken(&batch, oldest, delivery);
-        let copy = Vec::from_iter(batch.iter().map(|one| one.part(one.content())));
         if !self.tasks.is_empty() {
             self.extra.push((lane.limit.extra(), permit));
         }
-        let (sender, lane) = (sender.clone(), lane.clone());
-        let task = self.tasks.spawn(alloy_system::essential(async move {
-            let sent = sender.delivery.send(&lane, &copy).await;
-            if matches!(sent, Ok(Sent::Taken)) {
-                lane.invariants.note_taken(&copy, &sender.delivery);
-            }
-            sent
-        }));
+        let copy = Vec::from_iter(batch.iter().map(|one| one.part(one.content())));
+        let task = self.start_task(sender, lane, copy, Duration::ZERO);
         for (pending, series) in batch.into_iter().zip(series) {
-            self.records.push((pending, series, task.id()));
+            self.records.push((pending, series, task));
         }
         Some(())
+    }
+
+    /// Returns true if the failure may be chance, and the endpoint has not asked for fewer requests.
+    fn may_repeat(&self, task: Id, failure: &Failure) -> bool {
+        matches!(failure.obstacle, Obstacle::Unavailable | Obstacle::Outage)
+            && failure.after.is_none()
+            && !self.tasks.is_empty()
+            && !self.repeats.contains(&task)
+    }
+
+    /// Sends the request of a task again, after the shortest back-off.
+    fn repeat(&mut self, failed: Id, sender: &Arc<Sender>, lane: &Arc<Lane>) {
+        let records = self.records.iter().filter(|(.., task)| *task == failed);
+        let copy = Vec::from_iter(records.map(|(one, ..)| one.part(one.content())));
+        let repeat = self.start_task(sender, lane, copy, sender.options.retry.min_backoff);
+        self.repeats.insert(repeat);
+        for (.., task) in self.records.iter_mut().filter(|(.., task)| *task == failed) {
+            *task = repeat;
+        }
+    }
+
+    fn start_task(
+        &mut self,
+        sender: &Arc<Sender>,
+        lane: &Arc<Lane>,
+        batch: Vec<Pending>,
+        wait: Duration,
+    ) -> Id {
+        let (sender, lane) = (sender.clone(), lane.clone());
+        let send = async move {
+            let delivery = &sender.delivery;
+            if !wait.is_zero() {
+                let waited = delivery
+                    .closing
+                    .run_until_cancelled(tokio::time::sleep(wait));
+                waited.await.ok_or(Closing)?;
+            }
+            let sent = delivery.send(&lane, &batch).await?;
+            if matches!(sent, Sent::Taken) {
+                lane.invariants.note_taken(&batch, delivery);
+            }
+            Ok(sent)
+        };
+        self.tasks.spawn(alloy_system::essential(send)).id()
     }
 
     /// Adds and returns the series of each record. `None`: one is under way, or the batch needs more than a plain request.
@@ -154,6 +204,7 @@ impl SideBySide {
     /// IMPORTANT: those of a shared target wait for its earlier ones, because members take a delivered slot as proof that
     /// the slots before it are delivered.
     fn acknowledge(&mut self, taken: Id, delivery: &Delivery) {
+        self.repeats.remove(&taken);
         let (mut items, mut waiting) = (0, HashSet::new());
         let mut acknowledged = Vec::new();
         self.records.retain_mut(|(pending, series, task)| {

@@ -157,6 +157,50 @@ async fn a_few_failures_do_not_end_the_parallel_requests() {
 }
 
 #[tokio::test]
+async fn other_requests_pass_the_back_off_of_a_single_failure_but_not_that_of_a_rate_limit() {
+    for (status, passes) in [(503, true), (429, false)] {
+        let (mut world, store) = start().await;
+        let retry = &mut world.options.retry;
+        (retry.min_backoff, retry.max_backoff) = (LONG, LONG);
+        store.refuse(move |sample| (sample.metric == "m100").then_some((status, "")));
+        let outbox = world.open().await;
+        outbox.accept(&scrape(1, 0, 0..200)).await.unwrap();
+        let sending = send(&outbox);
+        if passes {
+            store.has(396).await;
+        } else {
+            eventually("the lane waits", async || outbox.delay()).await;
+            store.is_idle().await;
+            assert!(
+                store.requests() <= 51 + REQUESTS_MAX,
+                "{}",
+                store.requests()
+            );
+        }
+        assert_eq!(store.failures(), 1);
+        sending.crash().await;
+    }
+}
+
+#[tokio::test]
+async fn an_outage_amid_parallel_requests_is_retried_one_request_at_a_time() {
+    let (world, store) = start().await;
+    let mut requests = 0;
+    store.fail(move |_| {
+        requests += 1;
+        requests > 50
+    });
+    let outbox = world.open().await;
+    outbox.accept(&scrape(1, 0, 0..300)).await.unwrap();
+    let sending = send(&outbox);
+    store.gets(50 + REQUESTS_MAX + 3).await;
+    store.forget_most_at_a_time();
+    store.gets(store.requests() + 10).await;
+    assert_eq!(store.most_at_a_time(), 1);
+    sending.crash().await;
+}
+
+#[tokio::test]
 async fn a_refused_series_does_not_end_the_parallel_requests_of_its_target() {
     let (world, store) = start().await;
     store.refuse(|sample| {

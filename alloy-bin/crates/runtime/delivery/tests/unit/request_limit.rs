@@ -59,6 +59,7 @@ async fn lane(store: Arc<Store>, rate: f64, backlog: Duration) -> Duration {
     let stamp = |number: usize| Duration::from_secs_f64(number as f64 / rate);
     let lag = |number| (backlog + store.began.elapsed()).saturating_sub(stamp(number));
     let (mut read, mut taken, mut is_well) = (0, 0, true);
+    let mut was_taken = true;
     let (mut tasks, mut extra) = (JoinSet::new(), Vec::new());
     while store.began.elapsed() < RUN {
         while !lag(read).is_zero() {
@@ -80,6 +81,11 @@ async fn lane(store: Arc<Store>, rate: f64, backlog: Duration) -> Duration {
             tokio::time::sleep(FAR).await;
             continue;
         };
+        let is_chance = std::mem::replace(&mut was_taken, is_taken) && !is_taken;
+        if is_chance && is_well && !extra.is_empty() {
+            tasks.spawn(request(store.clone(), limit.clone()));
+            continue;
+        }
         let was_alone = extra.pop().is_none();
         taken += usize::from(is_taken);
         is_well = is_taken && (is_well || was_alone);
@@ -130,7 +136,11 @@ async fn a_far_store_is_not_behind_if_its_answers_vary_or_become_slower() {
     let rarely_slow = move |_| (FAR * if random.below(20) == 0 { 10 } else { 1 }, true);
     let rarely_slow = run(1, 20.0, 0, rarely_slow).await;
     assert!(rarely_slow.lag_s < 15, "{rarely_slow:?}");
-    for factor in [1.4, 1.9, 2.2, 2.6, 6.0] {
+    let mut random = Random::new(3);
+    let failing = move |_| (random.millis(10..290), random.below(20) > 0);
+    let failing = run(1, 40.0, 0, failing).await;
+    assert!(failing.lag_s < 10, "{failing:?}");
+    for factor in [1.2, 1.3, 1.4, 1.9, 2.2, 2.6, 6.0] {
         let time = move |now| FAR.mul_f64(if now < RUN / 3 { 1.0 } else { factor });
         let slower = run(1, 30.0, 0, move |now| (time(now), true)).await;
         assert!(slower.lag_s < 5, "{factor}: {slower:?}");
@@ -147,13 +157,19 @@ async fn a_long_backlog_is_caught_up_at_a_far_store() {
 
 #[tokio::test(start_paused = true)]
 async fn requests_that_gain_nothing_are_not_added() {
-    for (senders, rate, per_second) in [(1, 3.0, 5), (1, 10.0, 5), (8, 3.0, 50), (8, 3.0, 30)] {
+    for (senders, rate, per_second) in [(1, 3.0, 5), (1, 10.0, 5), (8, 3.0, 50), (8, 3.0, 100)] {
         let outcome = run(senders, rate, 70, serial(per_second)).await;
         assert!(
             outcome.most_at_a_time <= 4 * senders,
             "{senders} at {per_second}: {outcome:?}"
         );
     }
+    // Senders that hardly keep up cannot tell each other's load from distance.
+    let outcome = run(8, 3.0, 70, serial(30)).await;
+    assert!(
+        outcome.most_at_a_time <= 8 * REQUESTS_MAX / 3,
+        "{outcome:?}"
+    );
 }
 
 #[tokio::test(start_paused = true)]
