@@ -39,7 +39,7 @@ def measure() -> Result:
     faults = check_delivery([one for one in took_s if took_s[one] < math.inf], OPTIONS.outage)
     faults += [fault for one in took_s if took_s[one] == math.inf for fault in one.faults()]
     rows = [
-        Row("time to catch up, s", took_s[ours], "Prometheus", took_s[theirs], 1),
+        Row("time to catch up, s", took_s[ours], "Prometheus", took_s[theirs], 2),
         requests(ours, theirs),
     ]
     return Result(f"a store 150 ms away, after an outage of {OPTIONS.outage} s", rows, faults)
