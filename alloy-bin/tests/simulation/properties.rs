@@ -40,6 +40,8 @@ const MOVING: [Kind; 16] = [
 ];
 /// The longest time for which a request may wait at a store with a limited capacity, as that of another client would.
 const WAIT_MS_MAX: Ms = 2000;
+/// The time before the end of a run in which no new warning may appear.
+const CALM_MS: Ms = 30_000;
 
 pub(crate) struct Properties;
 
@@ -89,8 +91,21 @@ fn simulate(schedule: &Schedule) -> World {
     if !world.is_current(Kind::FailingTenant) {
         world.check_problems();
     }
+    let calm = schedule.sources_end - CALM_MS;
+    let findings = &mut world.evidence.findings;
+    findings.retain(|finding| last_time(finding).is_none_or(|at| at > calm));
     world.finish();
     world
+}
+
+/// Returns the time in a problem that tells of a past event, such as missed scrapes. `alloy doctor` lists these for minutes.
+fn last_time(finding: &str) -> Option<Ms> {
+    let (_, clock) = finding.split_once("last at 2040-01-01T")?;
+    let mut seconds = 0;
+    for part in clock.get(..8)?.split(':') {
+        seconds = seconds * 60 + part.parse::<Ms>().ok()?;
+    }
+    Some(seconds * 1000)
 }
 
 fn check_shares(evidence: &Evidence, schedule: &Schedule, verdict: &mut Verdict) {
