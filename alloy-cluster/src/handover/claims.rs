@@ -304,8 +304,12 @@ impl Handover {
     }
 
     fn start(&mut self, now: Instant, key: Key, knowledge: Knowledge) {
+        #[cfg(feature = "testing")]
+        let inherited = self.check_start(now, key);
         self.transfers.remove(key);
         self.table.start(now, key, knowledge);
+        #[cfg(feature = "testing")]
+        self.check_term(key, inherited);
     }
 
     pub(super) fn stopped(&mut self, now: Instant, key: Key, state: Option<Bytes>) {
@@ -424,6 +428,8 @@ impl Handover {
         let Some(claim) = self.table.claim_mut(key) else {
             return;
         };
+        #[cfg(feature = "testing")]
+        self.checks.note_answer(key, kind);
         match kind {
             AnswerKind::Stopped => self.start(now, key, Knowledge::Certain),
             _ if !claim.waiting.contains(from) => {}

@@ -177,6 +177,10 @@ impl<'a, G: Groups> HandoverDriver<'a, G> {
                 self.handle_timeout(deadline);
             }
         }
+        #[cfg(feature = "testing")]
+        for group in self.shared_groups() {
+            group.with_handover(Handover::check_step);
+        }
         self.send();
         for_caller
     }

@@ -63,6 +63,8 @@ pub struct Handover {
     /// The keys that other members have offered, until the caller polls them.
     asked: BTreeSet<Key>,
     messages_refused: u64,
+    #[cfg(feature = "testing")]
+    pub(super) checks: super::invariants::Checks,
     /// True if the balancer never splits the keys of an affinity. Otherwise it does so as a last resort.
     #[doc(hidden)]
     pub keeps_affinities: bool,
@@ -94,6 +96,8 @@ impl Handover {
             costs: Costs::default(),
             asked: BTreeSet::new(),
             messages_refused: 0,
+            #[cfg(feature = "testing")]
+            checks: super::invariants::Checks::default(),
             keeps_affinities: false,
         }
     }

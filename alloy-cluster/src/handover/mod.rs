@@ -31,13 +31,16 @@
 //! this node because another node is acting on it.
 //!
 //! # Invariants
-//! 1. A node starts a key only when the last owner has stopped it, all that it has asked have answered, or their time is
-//!    over. So while views agree and messages arrive, no key runs twice. The timeout prefers work that is done twice to work that is not done.
+//! 1. A node starts a key only when the last owner has stopped it or is gone, all that it has asked have answered, or their
+//!    time is over. So while views agree and messages arrive, no key runs twice. The timeout prefers work that is done twice
+//!    to work that is not done.
 //! 2. The version of a state is a term, which each new owner raises, and a sequence number. So the owners on the two sides
-//!    of a split can tell which state is newer when they meet.
+//!    of a split can tell which state is newer when they meet. A key without a state can stay in term 0.
 //! 3. Every wait has a deadline, and every message may be lost or come twice.
 //!
-//! Simulations check these and finer rules after each input (`testing/handover_invariants.rs`).
+//! With the feature `testing`, `invariants.rs` checks one node's part of these, and finer rules: at each start of a key,
+//! and after each turn of the driver. `tests/simulated/invariants` checks the part that spans the members, on a network
+//! that loses and repeats messages: that no key runs twice, that each gets an owner, and that no old state wins.
 //!
 //! # Files
 //! A handover has three parts. Their fields are private, and they return decisions.
@@ -66,6 +69,7 @@
 //! | `store.rs` | the states on disk |
 //! | `bundles.rs` | joins the messages of all groups for one member |
 //! | `wire.rs` | the byte format of the messages |
+//! | `invariants.rs` | the checks that run in tests |
 
 mod ability;
 mod affected;
@@ -77,7 +81,6 @@ mod costs;
 pub(crate) mod driver;
 mod entry;
 #[cfg(feature = "testing")]
-#[path = "../testing/handover_invariants.rs"]
 mod invariants;
 mod key_sets;
 mod loans;

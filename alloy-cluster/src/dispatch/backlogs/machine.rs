@@ -1,5 +1,7 @@
 //! [`Backlogs`]: the backlogs of all members, and how long each is awaited.
 
+#[cfg(feature = "testing")]
+mod invariants;
 mod ordering;
 #[cfg(feature = "wal")]
 mod sender_states;
@@ -81,6 +83,8 @@ pub struct Backlogs {
     cut_off: CutOff,
     delivering_since: Option<Instant>,
     outgoing: VecDeque<(NodeName, Bytes)>,
+    #[cfg(feature = "testing")]
+    checks: invariants::Checks,
 }
 
 impl std::fmt::Debug for Backlogs {
@@ -162,6 +166,8 @@ impl Backlogs {
             cut_off: CutOff::default(),
             delivering_since: None,
             outgoing: VecDeque::new(),
+            #[cfg(feature = "testing")]
+            checks: invariants::Checks::default(),
         }
     }
 
@@ -244,12 +250,17 @@ impl Backlogs {
 
     /// Returns true if this node may send its record of the key with this time.
     pub fn may_send(&self, key: Key, time: u64) -> bool {
-        self.is_ready()
+        let may_send = self.is_ready()
             && !self.cut_off.holds(key, time)
             && !self
                 .others
                 .values()
-                .any(|other| self.holds_up(other, key, time))
+                .any(|other| self.holds_up(other, key, time));
+        #[cfg(feature = "testing")]
+        if !may_send {
+            self.check_held(key, time);
+        }
+        may_send
     }
 
     /// Returns true if the member is in the view and has this destination, too.
@@ -653,6 +664,8 @@ impl Backlogs {
                 self.recovery = None;
             }
         }
+        #[cfg(feature = "testing")]
+        self.check_waits(now);
     }
 
     fn forget(&mut self, now: Instant) {

@@ -17,9 +17,16 @@
 //! are gone, so a member that starts later waits for them, too.
 //!
 //! # Invariants
-//! 1. A record waits only for older records of its own key. So the oldest one can always be sent, and there is no deadlock.
-//! 2. Records wait, and moves of keys do not, because a crash cannot wait.
-//! 3. Every wait for a member ends: it delivers, another member adopts its copy, or its time is over.
+//! 1. Once a node has the reports of the members, a record waits only for older records of its own key. So the oldest one
+//!    can always be sent, and there is no deadlock.
+//! 2. Records wait, and moves of keys do not, because a crash cannot wait. A planned move waits only until the members
+//!    confirm a report, and at most a second for that.
+//! 3. Every wait for a member ends: it delivers, another member adopts its copy, or its time is over. The time of a living
+//!    member runs only while the destination takes this node's data.
+//!
+//! With the feature `testing`, `machine/invariants.rs` checks 1 for each record that waits, and 3 after each input. The
+//! dispatcher checks 2 after each step. No single node can see a deadlock: `tests/promise` checks that all records arrive,
+//! in order and in time.
 //!
 //! # Files
 //! | file | purpose |
@@ -27,6 +34,7 @@
 //! | `backlog.rs` | [`Backlog`]: the undelivered data of one member |
 //! | `cut_off.rs` | the records that a node holds while it hears no other member |
 //! | `machine.rs` | [`Backlogs`]: the backlogs of all members, and how long each is awaited |
+//! | `machine/invariants.rs` | the checks that run in tests |
 //! | `marks.rs` | how far each key is delivered |
 //! | `peers.rs` | which members have this node's last report, and when it is sent again |
 //! | `sender_state.rs` | the copies of a member's logs, their outcomes, and the wait that follows from them |

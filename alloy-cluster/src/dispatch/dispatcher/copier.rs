@@ -215,6 +215,8 @@ impl Copier {
     pub(super) fn is_giving(&self, need: Need) -> bool {
         let has_begun = self.stream.as_ref().is_some_and(Stream::has_begun);
         let is_given = self.stream.as_ref().is_some_and(Stream::is_given);
+        // A member that leaves sends nothing more. One that needs relief goes on until a holder has records, because it may
+        // find none. A request to adopt cannot be taken back, even if the need has ended.
         need == Need::Adopter || need == Need::Relief && has_begun || is_given
     }
 

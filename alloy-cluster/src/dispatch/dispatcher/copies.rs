@@ -1,5 +1,8 @@
 //! [`Copies`]: the copies that this member holds for others. It stores them, and adopts one when its owner is gone.
 
+#[cfg(feature = "testing")]
+pub(super) mod invariants;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
@@ -27,6 +30,8 @@ const NO_ROOM: &str = "its WAL has no room";
 pub(super) struct Copies {
     by_id: BTreeMap<CopyId, HeldCopy>,
     ended: VecDeque<CopyId>,
+    #[cfg(feature = "testing")]
+    checks: invariants::Checks,
 }
 
 struct HeldCopy {
@@ -108,6 +113,8 @@ impl Copies {
             }
             return;
         }
+        #[cfg(feature = "testing")]
+        self.expect_stored(&batch);
         let name = CopyName {
             id,
             first: Some(batch.first),
@@ -138,6 +145,10 @@ impl Copies {
         id: CopyId,
         result: Result<CopySize, String>,
     ) {
+        #[cfg(feature = "testing")]
+        if let Ok(size) = &result {
+            self.check_stored(&context.me, id, *size);
+        }
         let Some(copy) = self.by_id.get_mut(&id) else {
             return;
         };

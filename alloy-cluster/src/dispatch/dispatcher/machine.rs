@@ -1,6 +1,8 @@
 //! [`Dispatcher`]: decides which member sends which record, and when. It does no I/O.
 
 mod admission;
+#[cfg(feature = "testing")]
+mod invariants;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -70,6 +72,8 @@ pub struct Dispatcher {
     separated_from: Option<Position>,
     saver: Saver,
     is_handing_over: bool,
+    #[cfg(feature = "testing")]
+    checks: invariants::Checks,
 }
 
 impl std::fmt::Debug for Dispatcher {
@@ -102,6 +106,8 @@ impl Dispatcher {
             separated_from: None,
             saver: Saver::default(),
             is_handing_over: false,
+            #[cfg(feature = "testing")]
+            checks: invariants::Checks::default(),
         }
     }
 
@@ -241,6 +247,8 @@ impl Dispatcher {
     pub fn advance(&mut self, now: Instant) {
         self.context.now = now;
         if !self.logs.is_empty() {
+            #[cfg(feature = "testing")]
+            let before = self.before_step();
             self.follow_clocks();
             self.follow_own_log();
             self.follow_deliveries();
@@ -257,6 +265,8 @@ impl Dispatcher {
                 self.report_sender_state();
             }
             self.save();
+            #[cfg(feature = "testing")]
+            self.check_step(&before);
         }
         self.context.backlogs.handle_timeout(now);
     }

@@ -16,12 +16,18 @@
 //! ```
 //!
 //! # Invariants
-//! 1. A copy keeps the positions of its original, so one number says what is copied, delivered or adopted.
+//! 1. A copy keeps the positions of its original, so one number says what is copied, delivered or adopted. The holder
+//!    acknowledges in its copy what the owner reports as delivered, so it does not send that again.
 //! 2. An adoption is never taken back, and the owner forgets records only after it. So a crash at any point can repeat
 //!    records, but cannot lose them.
-//! 3. The members learn of adopted records before they stop waiting for their former owner.
+//! 3. The members learn of adopted records before they stop waiting for their former owner. The holder waits at most a
+//!    second for their confirmation.
 //! 4. Records are ordered by the time at which they were accepted, on a hybrid logical clock (Kulkarni et al., 2014). The
-//!    times inside them would not do, because a target can send any.
+//!    times inside them would not do, because a target can send any. The clock corrects differences from 50 ms to an hour.
+//!
+//! With the feature `testing`, `copies/invariants.rs` checks 1 for each batch, on both sides. `machine/invariants.rs` checks
+//! one member's part of the others after each step. `tests/promise` checks the part that spans members and crashes: that
+//! no record is lost, and that the records of a key arrive in order.
 //!
 //! # Files
 //! | file | content |
@@ -33,6 +39,7 @@
 //! | `copies.rs` | the holder's side of a copy |
 //! | `health.rs` | a member that cannot store or deliver in time |
 //! | `wire.rs`, `saved.rs` | the byte formats of messages and of the saved state |
+//! | `machine/invariants.rs`, `copies/invariants.rs` | the checks that run in tests |
 
 mod context;
 mod copier;

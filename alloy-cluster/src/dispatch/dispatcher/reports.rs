@@ -35,6 +35,12 @@ impl Reports {
         self.confirmed >= announcement
     }
 
+    /// Returns the end of the wait for the members' confirmation, while it lasts.
+    #[cfg(feature = "testing")]
+    pub(super) fn awaited_until(&self) -> Option<Instant> {
+        self.unconfirmed.map(|(_, until)| until)
+    }
+
     /// Lets the next round begin without a pause.
     pub(super) fn hurry(&mut self) {
         self.next_round = None;

@@ -1,4 +1,28 @@
 //! [`SentLog`]: one log that this member has to deliver, with its gate, its index and its copy.
+//!
+//! [`SentLog::advance`] takes a log out of the two upper states, and the caller's answers end the two lower ones:
+//! ```text
+//!                     may send, and nothing is urgent: `Resume`
+//!   new ----> Paused -------------------------------------------> Running
+//!             |  ^ ^                                                 |
+//!   another   |  | |                                                 |  may not send, or
+//!   member has|  | +------------------------------+                  |  something is urgent:
+//!   records:  |  |                                |                  |  `Pause`
+//!   `Release` |  | `handle_released`              | `handle_paused`  |
+//!             v  |                                |                  |
+//!           Releasing                          Pausing <-------------+
+//! ```
+//! A release is urgent, and so is giving the log away. Both need a paused log, because no request may have its records.
+//! The dispatcher also pauses a log whose admissions are outdated (`review_admissions`), and the log then resumes.
+//!
+//! The copy has its own states, in `copier.rs` and `stream.rs`. They act on the log only in these ways:
+//!
+//! | the copy | the log |
+//! | --- | --- |
+//! | is kept as a backup | goes on |
+//! | is given away, for `Need::Relief` or `Need::Adopter` | stays paused |
+//! | is of an earlier process, and has no outcome (`Stage::Earlier`) | stays paused |
+//! | is adopted (`Stage::Adopted`) | releases its records, and then goes on |
 
 use std::time::{Duration, Instant};
 
@@ -258,10 +282,12 @@ impl SentLog {
         if self.is_behind() {
             self.was_behind_at = Some(now);
         }
+        // An adopted log gets no further records, so it cannot fall behind again.
         let lingers = self.name == LogName::Own
             && self.copier.stream().is_some()
             && self.was_behind_at.is_some_and(|at| now < at + COPY_LINGER);
         let is_another_able = context.backlogs.present().any(|(_, other)| other.is_able);
+        // Giving the log away helps only if it has late records, and if another member can deliver them.
         if is_unable && is_another_able && self.is_behind() {
             Need::Relief
         } else if context.options.copies && (self.is_behind() || lingers) {
@@ -282,18 +308,24 @@ impl SentLog {
         self.copier
             .follow_outcomes(context, &self.log, situation.is_informed);
         let delivered_by_owner = self.delivered_by_owner(context);
+        // Another member has records of this log: it has adopted a copy, or has delivered the original.
         let has_release = self.copier.has_release() || delivered_by_owner.is_some();
+        // In both cases another member takes over records, so a slow request would only repeat them or keep it waiting.
         let is_urgent = has_release || self.copier.is_giving(need);
         let awaits_outcome = self.copier.awaits_outcome(context);
+        // An adopted log is removed when it is delivered, and has to be paused for that. The own log gets more records.
         let is_finished = self.name != LogName::Own && self.log.is_empty();
+        // The other logs compare their records with this one's report, so it needs a first report. Until the outcome of an
+        // earlier process's copy is known, its holder may send the same records.
         let may_send =
             situation.may_send && self.backlog.is_some() && !awaits_outcome && !is_finished;
         let log = self.name;
         match self.sending {
-            // A request that has hung since an interruption would hold up the log long after it.
             Sending::Running if is_urgent || !may_send => {
+                // A request that has hung since an interruption would hold up the log long after it.
                 self.pause(context, is_urgent || !situation.is_informed)
             }
+            // A release only acknowledges records, so it need not wait until the log may be sent.
             Sending::Paused if has_release => {
                 if let Some(records) = delivered_by_owner.or_else(|| self.copier.take_release()) {
                     self.sending = Sending::Releasing;
@@ -302,6 +334,7 @@ impl SentLog {
                     context.actions.push_back(Action::Release { log, records });
                 }
             }
+            // A log that is being given away stays paused, or both members would send its records.
             Sending::Paused if may_send && !is_urgent => {
                 self.sending = Sending::Running;
                 context.actions.push_back(Action::Resume(log));
@@ -310,6 +343,7 @@ impl SentLog {
         }
         // A new copy would have the records that another member has, too.
         let is_settled = !has_release && self.sending != Sending::Releasing && !awaits_outcome;
+        // A stream that exists has to repeat its batches and to time out. A new one needs the reports to choose its holder.
         if self.copier.stream().is_some() || is_settled && context.backlogs.is_ready() {
             let is_paused = self.is_paused();
             self.copier
@@ -326,6 +360,7 @@ impl SentLog {
             .backlogs
             .delivered_by_owner(copy.id)
             .saturating_sub(copy.first?);
+        // A release that the window has cut short is not repeated, and records that are delivered here need none.
         let is_news = end > self.delivered_end && end > self.log.next_undelivered(0);
         is_news.then_some(HandedOver {
             end,

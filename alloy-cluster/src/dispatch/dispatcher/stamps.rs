@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 use alloy_wal::Position;
 
 /// The difference between two clocks that is not corrected. It keeps members from driving each other's stamps forward.
-const TOLERANCE_MS: u64 = 50;
+pub(super) const TOLERANCE_MS: u64 = 50;
 /// The largest correction. The age of records is measured by their stamps, too.
-const LEAD_MS_MAX: u64 = 3_600_000;
+pub(super) const LEAD_MS_MAX: u64 = 3_600_000;
 /// The most corrections of one log. A meeting gives one for each member whose clock is further ahead than the last.
 const CORRECTIONS_MAX: usize = 32;
 

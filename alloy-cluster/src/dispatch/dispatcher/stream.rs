@@ -20,7 +20,7 @@ const BATCH_INTERVAL: Duration = Duration::from_millis(200);
 /// The number of positions by which delivery may overtake the copy. A copy that is further behind begins anew.
 const OVERTAKEN_MAX: u64 = 1024;
 /// The most ranges of delivered records in a batch. They take 64 KiB.
-const RANGES_MAX: usize = 4096;
+pub(super) const RANGES_MAX: usize = 4096;
 
 /// The owner's side of one copy.
 pub(super) struct Stream {
@@ -276,6 +276,8 @@ impl Stream {
             backlog_bytes: log.cursor().lag_bytes,
             delivered: delivered_ranges(log),
         };
+        #[cfg(feature = "testing")]
+        super::copies::invariants::check_batch(&context.me, &batch, log, self.delivered);
         let end = batch.end();
         let message = Message::Batch(batch).encode();
         let outgoing = (self.holder.name.clone(), message.clone());

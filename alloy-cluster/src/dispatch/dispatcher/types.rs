@@ -146,6 +146,8 @@ impl OpenLog {
         CopySize {
             records: self.end(),
             disk_bytes: self.wal.stats().disk_bytes,
+            #[cfg(feature = "testing")]
+            acknowledged: self.next_undelivered(0),
         }
     }
 }
@@ -155,6 +157,9 @@ impl OpenLog {
 pub struct CopySize {
     pub(super) records: u64,
     pub(super) disk_bytes: u64,
+    /// The number of records before the first one that is not acknowledged.
+    #[cfg(feature = "testing")]
+    pub(super) acknowledged: u64,
 }
 
 /// The records of a log that are delivered in their order.

@@ -78,22 +78,6 @@ impl Dispatcher {
         backlogs.flat_map(|backlog| backlog.keys().map(|(key, _)| key))
     }
 
-    /// Panics if the parts of the dispatcher contradict each other.
-    #[doc(hidden)]
-    #[cfg(feature = "testing")]
-    pub fn check_invariants(&self) {
-        for (name, log) in &self.logs {
-            log.gate.check_invariants();
-            assert!(
-                !log.is_paused() || log.gate.last_read().is_none(),
-                "{name:?} is read while it is paused"
-            );
-            let is_also_copy =
-                matches!(name, LogName::Adopted(copy) if self.copies.contains(copy.id));
-            assert!(!is_also_copy, "{name:?} is also a copy");
-        }
-    }
-
     /// Has a log read again if it is sending a record that would not be admitted now, as when two sides of a split meet.
     pub(super) fn review_admissions(&mut self) {
         for name in self.logs.keys().copied().collect::<Vec<LogName>>() {
@@ -143,6 +127,10 @@ impl Dispatcher {
                     .is_some_and(|log| log.precedes(key, head.stamp_ms))
         });
         let waits = has_older || !backlogs.may_send(key, head.stamp_ms);
+        #[cfg(feature = "testing")]
+        if !waits {
+            self.check_sent(name, &head);
+        }
         (!waits).then_some(Order::Next)
     }
 }
