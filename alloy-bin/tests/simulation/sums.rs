@@ -4,6 +4,9 @@
 
 use std::collections::BTreeMap;
 
+use alloy_cluster::Key;
+use md5::{Digest as _, Md5};
+
 use crate::configuration::REFRESH_MS;
 use crate::promise::checker::Verdict;
 use crate::promise::history::{Ms, SLOT_MS, TARGETS};
@@ -19,6 +22,8 @@ const FAILURES: [Kind; 4] = [Kind::Kill, Kind::LostDisk, Kind::Stall, Kind::CutO
 /// The longest time for which the parts of a gauge do not add up when targets move in order.
 const MOVE_MS: Ms = 1000;
 const STEP_MS: Ms = 100;
+/// The modulus of the rule that gives each target its service.
+const SERVICES: u64 = 6;
 
 pub(crate) struct Sums;
 
@@ -39,6 +44,7 @@ impl Simulation for Sums {
         let has_failure = failures.count() > 0;
         let mut violations = world.evidence.findings.clone();
         violations.extend(check_counters(&stored, schedule, has_failure));
+        violations.extend(check_services(&stored));
         violations.extend(check_gauges(&stored, schedule, has_failure));
         if !has_failure {
             violations.extend(check_parts(&stored, &world));
@@ -71,13 +77,42 @@ fn simulate(schedule: &Schedule) -> World {
 /// Demands that nothing counts twice, and that only a failure loses increases: those of its member in a slot and a half, and
 /// until it is noticed.
 fn check_counters(stored: &Stored<'_>, schedule: &Schedule, has_failure: bool) -> Option<String> {
-    let (raw, summed) = (increase(stored, "answer"), increase(stored, "answer:sum"));
+    let (raw, summed) = (
+        increase(stored, |series| series.name == "answer"),
+        increase(stored, |series| series.name == "answer:sum"),
+    );
     // Each answer adds 1 to the number of all targets. No member has more than half of them.
     let of_slot = TARGETS * TARGETS / 2;
     let lost_max = u64::from(has_failure) * of_slot * (3 * SLOT_MS / 2 + DETECTION_MS) / SLOT_MS;
     let raw_min = TARGETS * TARGETS * (schedule.sources_end - FAULTS_BEGIN) / SLOT_MS;
     let is_right = raw >= raw_min && summed <= raw && raw - summed <= lost_max;
     (!is_right).then(|| format!("Increases: {summed} in the sums, {raw} in the raw series"))
+}
+
+/// Demands that nothing counts twice in any one service. In the total, the losses of the other services could hide that.
+fn check_services(stored: &Stored<'_>) -> Vec<String> {
+    let mut violations = Vec::new();
+    for service in 0..SERVICES {
+        let raw = increase(stored, |series| {
+            series.name == "answer" && series.target.map(service_of) == Some(service)
+        });
+        let label = service.to_string();
+        let summed = increase(stored, |series| {
+            series.name == "answer:sum" && series.part.as_ref().is_some_and(|part| part.0 == label)
+        });
+        if summed > raw {
+            violations.push(format!(
+                "CountedTwice: {summed} in the sums of service {service}, {raw} in its raw series"
+            ));
+        }
+    }
+    violations
+}
+
+/// Returns the result of the configuration's rule `hashmod`.
+fn service_of(target: Key) -> u64 {
+    let digest: [u8; 16] = Md5::digest(target.to_string()).into();
+    u128::from_be_bytes(digest) as u64 % SERVICES
 }
 
 /// Demands that the parts of all gauges add up to a total that the raw series have had in the last slot, except for moments.
@@ -137,10 +172,10 @@ fn check_parts(stored: &Stored<'_>, world: &World) -> Vec<String> {
     violations
 }
 
-/// Returns the increases of all series of a metric, as PromQL counts them.
-fn increase(stored: &Stored<'_>, name: &str) -> u64 {
+/// Returns the increases of the chosen series, as PromQL counts them.
+fn increase(stored: &Stored<'_>, is_chosen: impl Fn(&Series) -> bool) -> u64 {
     let mut total = 0;
-    for (_, samples) in stored.iter().filter(|(series, _)| series.name == name) {
+    for (_, samples) in stored.iter().filter(|(series, _)| is_chosen(series)) {
         let values: Vec<u64> = samples.iter().filter_map(|sample| sample.value()).collect();
         let steps = values.windows(2);
         total += steps
