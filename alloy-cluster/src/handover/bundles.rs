@@ -147,6 +147,7 @@ fn decode(bundle: &Bytes) -> Result<(u64, Vec<(String, Bytes)>), CodecError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::membership::wire::recorded::{SESSION_0_5_0, session};
     use crate::membership::{Member, Node};
 
     fn view(incarnation: u64) -> View {
@@ -205,6 +206,21 @@ mod tests {
                 .map(|(channel, message)| (&**channel, message.clone()))
                 .eq(sent)
         );
+    }
+
+    #[test]
+    fn bundles_of_releases_are_read_and_written() {
+        let mut bundles = session(SESSION_0_5_0);
+        bundles.retain(|received| received.kind == CHANNEL);
+        assert_eq!(bundles.len(), 45);
+        for received in bundles {
+            let (incarnation, read) = decode(&received.bytes.clone().into()).expect("readable");
+            let messages = read
+                .iter()
+                .map(|(channel, bytes)| (&**channel, bytes.clone()));
+            let written = encode(incarnation, &Vec::from_iter(messages));
+            assert_eq!(written, received.bytes);
+        }
     }
 
     #[test]

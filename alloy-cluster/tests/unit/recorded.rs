@@ -9,6 +9,8 @@ pub(crate) const SESSION_0_2_0: &str = include_str!("../../fixtures/0.2.0/sessio
 pub(crate) const SESSION_0_3_0: &str = include_str!("../../fixtures/0.3.0/session.txt");
 /// The traffic from two agents of version 0.4.0, whose reports tell how late a member is.
 pub(crate) const SESSION_0_4_0: &str = include_str!("../../fixtures/0.4.0/session.txt");
+/// The traffic from two agents of version 0.5.0, which bundle the messages of their groups.
+pub(crate) const SESSION_0_5_0: &str = include_str!("../../fixtures/0.5.0/session.txt");
 
 /// One line of a recorded session.
 pub(crate) struct Received {

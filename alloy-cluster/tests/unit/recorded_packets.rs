@@ -13,7 +13,8 @@ use crate::membership::node::{Identity, Life};
 use crate::membership::wire::codec::{self, Attributes};
 use crate::membership::wire::packet::{self, Head, PacketKind, cluster_hash};
 use crate::membership::wire::recorded::{
-    Received, SESSION_0_2_0, SESSION_0_3_0, SESSION_0_4_0, SESSION_20F842F, recorded, session,
+    Received, SESSION_0_2_0, SESSION_0_3_0, SESSION_0_4_0, SESSION_0_5_0, SESSION_20F842F,
+    recorded, session,
 };
 use crate::membership::wire::seal::{KeyRing, Sealer};
 use crate::membership::wire::versions::Versions;
@@ -258,6 +259,11 @@ fn a_session_of_0_3_0() {
 #[test]
 fn a_session_of_0_4_0() {
     check_session(SESSION_0_4_0, 1_798_740_487_577, "0.4.0");
+}
+
+#[test]
+fn a_session_of_0_5_0() {
+    check_session(SESSION_0_5_0, 1_798_805_358_357, "0.5.0");
 }
 
 /// Two agents joined, and `c` left. No timer runs, because nobody would answer this node's probes.

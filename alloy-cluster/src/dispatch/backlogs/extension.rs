@@ -227,16 +227,17 @@ fn take_sender_state(bytes: &mut &[u8], now: Instant) -> Result<SenderState, Cod
 mod tests {
     use super::*;
     use crate::dispatch::backlogs::wire::Message;
-    use crate::membership::wire::recorded::{SESSION_0_3_0, SESSION_0_4_0, session};
+    use crate::membership::wire::recorded::{SESSION_0_3_0, SESSION_0_4_0, SESSION_0_5_0, session};
 
     #[test]
     fn reports_of_releases_are_read_and_written() {
         let now = Instant::now();
         let mut messages = session(SESSION_0_3_0);
         messages.extend(session(SESSION_0_4_0));
+        messages.extend(session(SESSION_0_5_0));
         // The kinds from 16 on are about copies.
         messages.retain(|received| received.kind.ends_with("#backlogs") && received.bytes[1] < 16);
-        assert_eq!(messages.len(), 59 + 64);
+        assert_eq!(messages.len(), 59 + 64 + 59);
         for received in messages {
             let (report, extension) = Extension::split(now, &received.bytes).expect("readable");
             let message = Message::decode(report).expect("readable");

@@ -145,15 +145,18 @@ fn take_number(bytes: &mut &[u8]) -> Result<f32, CodecError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::membership::wire::recorded::{SESSION_0_2_0, SESSION_0_3_0, SESSION_0_4_0, session};
+    use crate::membership::wire::recorded::{
+        SESSION_0_2_0, SESSION_0_3_0, SESSION_0_4_0, SESSION_0_5_0, session,
+    };
 
     #[test]
     fn messages_of_releases_are_read_and_written() {
         let mut messages = session(SESSION_0_2_0);
         messages.extend(session(SESSION_0_3_0));
         messages.extend(session(SESSION_0_4_0));
+        messages.extend(session(SESSION_0_5_0));
         messages.retain(|received| received.kind.ends_with(".all") && received.bytes[0] == MARK);
-        assert_eq!(messages.len(), 18 + 16 + 11);
+        assert_eq!(messages.len(), 18 + 16 + 11 + 1);
         for received in messages {
             let message = Message::decode(&received.bytes).expect("readable");
             assert_eq!(message.encode(), received.bytes, "{message:?}");
