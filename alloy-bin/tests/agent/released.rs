@@ -21,6 +21,11 @@ mod release_0_3_0;
 #[path = "../fixtures/api/0.4.0.rs"]
 mod release_0_4_0;
 
+/// The uses that version 0.5.0 has added to the libraries. The agent's crates have documented no new item.
+#[rustfmt::skip]
+#[path = "../fixtures/api/0.5.0.rs"]
+mod release_0_5_0;
+
 /// The uses that 8605ee4 allowed and 20f842f did not. The changelog lists those that cannot be restored.
 mod release_8605ee4 {
     use std::time::Duration;
