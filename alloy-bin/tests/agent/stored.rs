@@ -69,6 +69,51 @@ async fn what_0_4_0_has_stored_is_delivered_and_continued() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn what_0_5_0_has_stored_is_delivered_and_continued() {
+    check_release("0.5.0", 8).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_series_in_the_file_sums_of_0_5_0_keep_their_room_in_the_budget() {
+    assert_eq!(sent_stock(Stored::unpack("0.5.0-sums").await).await, "cd");
+
+    // Without the file, the first series of the page get that room.
+    let stored = Stored::unpack("0.5.0-sums").await;
+    let file = stored.folder.path().join("prometheus.scrape.shop/sums");
+    std::fs::remove_file(file).expect("the fixture has it");
+    assert_eq!(sent_stock(stored).await, "ab");
+}
+
+/// Returns the items whose series `stock` are sent, when the page has two new ones before those that the release has sent.
+async fn sent_stock(mut stored: Stored) -> String {
+    const PAGE: &str = r#"# TYPE orders_total counter
+orders_total{item="a"} 8
+orders_total{item="b"} 9
+# TYPE stock gauge
+stock{item="a"} 1
+stock{item="b"} 1
+stock{item="c"} 1
+stock{item="d"} 1
+"#;
+    // The file knows a target by its labels, so the address stays, and a proxy serves the page.
+    let pages = std::iter::repeat_n(("/metrics", 200, PAGE.to_owned()), 60);
+    let proxy = Scripted::start(pages).await.expect("a free port");
+    stored.configure("http://127.0.0.1:17779", &proxy.url());
+    stored.start(&[]);
+    let sent = || -> String {
+        stored.receiver.inspect(|recorded| {
+            let is_sent = |item: &&str| {
+                let labels = [("__name__", "stock"), ("item", *item)];
+                recorded.series_with(&labels).next().is_some()
+            };
+            ["a", "b", "c", "d"].into_iter().filter(is_sent).collect()
+        })
+    };
+    until_async("two series arrive", [], || sent().len() >= 2).await;
+    sent()
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn data_that_0_4_0_has_set_aside_arrives_in_order_before_newer_data() {
     const SAMPLES: usize = 15;
     let mut stored = Stored::unpack("0.4.0-set-aside").await;
@@ -150,7 +195,7 @@ async fn a_member_of_0_2_0_delivers_its_own_and_its_adopted_wal_and_continues_sh
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_component_with_a_new_name_continues_at_the_positions_of_each_release() {
-    for release in ["0.1.0", "20f842f", "0.2.0", "0.3.0", "0.4.0"] {
+    for release in ["0.1.0", "20f842f", "0.2.0", "0.3.0", "0.4.0", "0.5.0"] {
         let mut stored = Stored::unpack(release).await;
         let old = stored.read("app.log");
         stored.append("app.log", "line 61 is new");
@@ -198,6 +243,11 @@ async fn a_copy_that_a_member_of_0_3_0_holds_is_adopted_and_delivered() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_that_a_member_of_0_4_0_holds_is_adopted_and_delivered() {
     check_copy("0.4.0-copies", (35 + 29) * 6).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_that_a_member_of_0_5_0_holds_is_adopted_and_delivered() {
+    check_copy("0.5.0-copies", (35 + 28) * 6).await;
 }
 
 /// `samples` is the sum of the member's own WAL and of the copy.
