@@ -76,6 +76,8 @@ def test_upgrade(released_chart: pathlib.Path) -> None:
     release.configure(STATIC_TARGETS + PIPELINES)
     # Without a name, each chart chooses its default, and old and new pods must still form one cluster.
     release.values["alloy"]["clustering"] = {"name": ""}
+    # The cluster begins without a key, as one does that an older chart has installed. The upgrade has the default again.
+    release.values["alloy"]["clustering"]["keysSecret"] = {"generate": False}
     del release.values["image"]
     chart, release.chart = release.chart, released_chart
     release.install()
@@ -83,6 +85,7 @@ def test_upgrade(released_chart: pathlib.Path) -> None:
     release.say(f"three members of {release.version()} see each other")
     release.begin_outage()
     release.chart, old = chart, release.pods()
+    del release.values["alloy"]["clustering"]["keysSecret"]
     release.upgrade()
     wait_until(
         "the first new pod is ready",
