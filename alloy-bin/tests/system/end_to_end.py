@@ -71,11 +71,8 @@ def test() -> None:
     PROMETHEUS.end()
     time.sleep(INTERVAL_S + 3)
     restart_all(OPTIONS.alloy, "data")
-    # The Prometheus was started anew before any log was sent, so that it has counted all. An older version keeps no order across members.
-    if (
-        PROMETHEUS.total("prometheus_tsdb_head_out_of_order_samples_appended_total")
-        and not OPTIONS.released
-    ):
+    # The Prometheus was started anew before any log was sent, so that it has counted all.
+    if PROMETHEUS.total("prometheus_tsdb_head_out_of_order_samples_appended_total"):
         fail("samples have arrived out of order")
     if OPTIONS.released:
         # The older version cannot read the newer one's logs: docs/guides/upgrade.md gives it a folder of its own.
