@@ -1,9 +1,10 @@
 //! The checks of the documentation that only read text: links lead somewhere, the book has every page, examples are
-//! well-formed, and the code has the quoted messages. `alloy-bin/tests/docs.rs` has the checks that need the agent.
+//! well-formed, each argument has a meaning, and the code has the quoted messages.
+//! `alloy-bin/tests/docs.rs` has the checks that need the agent.
 
 use std::collections::BTreeSet;
 
-use tidy::{is_walked_through, pages, quoted, report, resolve, root};
+use tidy::{Page, is_walked_through, pages, quoted, report, resolve, root};
 
 /// Pages for people who change the code. They are read in the repository; the book is for users.
 const FOR_DEVELOPERS: &[&str] = &[
@@ -237,4 +238,76 @@ fn the_readme_has_a_command_for_each_of_the_four_uses() {
     ] {
         assert!(readme.contains(&format!("`{command}`")), "{command}");
     }
+}
+
+#[test]
+fn every_argument_and_flag_has_a_meaning() {
+    let findings: Vec<String> = pages().iter().flat_map(rows_without_meaning).collect();
+    report(&findings);
+}
+
+#[test]
+fn a_row_without_a_meaning_is_found() {
+    const ARGUMENTS: &str = "| name | type | meaning | default |\n| --- | --- | --- | --- |\n";
+    const FLAGS: &str = "| flag | default | meaning |\n| --- | --- | --- |\n";
+    const NO_COLUMN: &str = "| name | type | default |\n| --- | --- | --- |\n";
+    const OTHER: &str = "| label | value |\n| --- | --- |\n";
+    let check = |head: &str, row: &str, count: usize| {
+        let findings = rows_without_meaning(&Page::new("page.md", &format!("{head}{row}\n")));
+        assert_eq!(findings.len(), count, "{row}: {findings:?}");
+    };
+    check(ARGUMENTS, "| `url` | string | the server | |", 0);
+    check(ARGUMENTS, "| `url` | string | | required |", 1);
+    check(ARGUMENTS, "| `url` | string | - | required |", 1);
+    check(ARGUMENTS, "| `url` | string | As in Alloy. | required |", 1);
+    check(ARGUMENTS, "| `url` | string | required |", 1);
+    check(ARGUMENTS, "| `url` | `a\\|b` | | required |", 1);
+    check(FLAGS, "| `--url` | none | the server |", 0);
+    check(FLAGS, "| `--url` | none | |", 1);
+    check(NO_COLUMN, "| `url` | string | required |", 1);
+    check(&format!("{ARGUMENTS}\n{OTHER}"), "| `job` | |", 0);
+}
+
+/// Returns a finding for each row that explains nothing, in the tables that have a column `default`.
+fn rows_without_meaning(page: &Page) -> Vec<String> {
+    let mut findings = Vec::new();
+    let mut titles: Vec<String> = Vec::new();
+    for (line, text) in page.prose() {
+        let cells = cells(text);
+        if cells.is_empty() || titles.is_empty() {
+            titles = cells;
+            continue;
+        }
+        if cells[0].starts_with("---") || !titles.iter().any(|title| title == "default") {
+            continue;
+        }
+        let column = titles.iter().position(|title| title == "meaning");
+        let is_whole = cells.len() == titles.len();
+        if !column.is_some_and(|column| is_whole && is_a_meaning(&cells[column])) {
+            findings.push(format!("{}:{line}: {} has no meaning", page.path, cells[0]));
+        }
+    }
+    findings
+}
+
+/// Returns false for an empty cell, and for one that only points to the manual of another product.
+fn is_a_meaning(cell: &str) -> bool {
+    let cell = cell.trim_end_matches('.').to_lowercase();
+    let products = ["alloy", "grafana alloy", "prometheus", "the collector"];
+    let only_points = cell
+        .strip_prefix("as in ")
+        .is_some_and(|product| products.contains(&product));
+    cell.contains(char::is_alphanumeric) && !only_points
+}
+
+/// Returns the cells of a table's row, or none for another line. `\|` is no border.
+fn cells(text: &str) -> Vec<String> {
+    let row = text.trim().replace("\\|", "/");
+    let Some(inner) = row.strip_prefix('|').and_then(|row| row.strip_suffix('|')) else {
+        return Vec::new();
+    };
+    inner
+        .split('|')
+        .map(|cell| cell.trim().to_owned())
+        .collect()
 }
