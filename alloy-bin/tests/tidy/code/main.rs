@@ -62,7 +62,7 @@ const NEVER_IN: &[(&str, &[&str], &str)] = &[
             "thread::spawn",
             "thread::Builder",
         ],
-        "the library spawns nothing: its caller does",
+        "the library starts no thread, reads no variable, and keeps its tasks in a `JoinSet`",
     ),
 ];
 
