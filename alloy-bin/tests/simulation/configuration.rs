@@ -49,6 +49,8 @@ pub(crate) struct Configuration {
     queue_config: String,
     has_sums: bool,
     has_tenants: bool,
+    /// True if each target is a group.
+    has_groups: bool,
     /// True if the targets come from `discovery.file`.
     pub(crate) has_target_files: bool,
     /// False if the members load their files without a trial, because these differ on purpose.
@@ -87,6 +89,7 @@ impl Configuration {
             queue_config: small_requests.unwrap_or_default(),
             has_sums: false,
             has_tenants: choice(Kind::FailingTenant).is_some(),
+            has_groups: choice(Kind::OtherGroups).is_some(),
             has_target_files: choice(Kind::BadTargetFile).is_some(),
             is_staged: OWN_FILES.into_iter().all(|kind| choice(kind).is_none()),
             differences: Vec::new(),
@@ -137,6 +140,8 @@ impl Configuration {
         }
         let [services, mut group_by, sums] = if self.has_sums { SUMS } else { [""; 3] };
         if self.differences.contains(&Kind::OtherGroups) {
+            group_by = r#"; group_by = ["release", "target"]"#;
+        } else if self.has_groups {
             group_by = r#"; group_by = ["target"]"#;
         }
         let (discovery, place) = match self.has_target_files {

@@ -29,8 +29,8 @@ pub(crate) use crate::promise::run::Host;
 /// counts a scrape as late from 50 ms on.
 const TIMER_SLACK_MS: Ms = 40;
 
-/// The times that a slow sync takes. It changes with each sixth second.
-const SLOW_SYNCS_MS: [Ms; 5] = [3000, 6000, 2000, 5000, 4000];
+/// The times that a slow sync takes. They change every 20 s, and differ between the members.
+const SLOW_SYNCS_MS: [Ms; 3] = [6000, 2000, 4000];
 
 pub(crate) enum Event {
     Begin(Fault),
@@ -268,7 +268,7 @@ impl World {
         let sync_ms = if self.has_fault(host, &[Kind::SlowDisk]) {
             SLOW_SENDER_MS
         } else if self.has_fault(host, &[Kind::SlowSyncs]) {
-            SLOW_SYNCS_MS[(self.now as usize / 6000 + host) % SLOW_SYNCS_MS.len()]
+            SLOW_SYNCS_MS[(self.now as usize / 20_000 + host) % SLOW_SYNCS_MS.len()]
         } else {
             0
         };
