@@ -142,7 +142,11 @@ fn shared_times(schedule: &Schedule, kind: Kind) -> Vec<Ms> {
     let last = faults[faults.len() - 1].at;
     let notice_ms = relief_ms(kind).filter(|_| faults[0].at < last);
     let begin = last + notice_ms.map_or(0, |ms| ms + SLOT_MS);
-    let end = faults.iter().map(Fault::end).min().unwrap();
+    // Another fault that hits only some members has to move work.
+    let others = schedule.faults.iter().filter(|other| other.kind != kind);
+    let others = others.filter(|other| MOVING.contains(&other.kind));
+    let ends = faults.iter().map(Fault::end);
+    let end = ends.chain(others.map(|other| other.at)).min().unwrap();
     (begin..end).step_by(1000).collect()
 }
 
