@@ -4,10 +4,14 @@
 //! ```text
 //!            a failure             failures for 3 s, and another member is able
 //!   Able  ------------->  Failing  ---------------------------------------------->  Unable: owns no keys
-//!    ^                       | 10 s of success                                        | 10 s to 5 min of success
+//!    ^                       |     <----------------------------------------------    |
+//!    |                       |       another member is failing, and none is able      |
+//!    |                       | 10 s of success                                        | 10 s to 5 min of success
 //!    +<----------------------+<-------------------------------------------------------+
 //! ```
-//! The members tell each other every change. So a fault that they all share leaves them all failing, and moves nothing.
+//! The members tell each other every change. So a fault that they all share leaves them all failing, in whatever order it has
+//! reached them, and each has its usual keys. The last able member becomes failing only when its failures span 3 s, because
+//! that gives keys back to members that cannot work.
 //!
 //! A member that ends its work on the group but stays in the cluster is `Retired`, from any of these states and for good.
 
@@ -21,8 +25,8 @@ const RECOVERY_MAX: Duration = Duration::from_secs(300);
 /// Time after a recovery in which another fault counts as a relapse.
 const RELAPSE_WITHIN: Duration = Duration::from_secs(600);
 
-/// The ability of a member to work on keys.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+/// The ability of a member to work on keys, from the best to the worst.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub(super) enum Ability {
     #[default]
     Able = 0,
@@ -42,18 +46,24 @@ pub(super) struct Failures {
 }
 
 impl Failures {
-    /// Notes a failure, and returns the ability after it.
+    /// Returns true from a failure until the recovery.
+    pub(super) fn is_failing(&self) -> bool {
+        self.failing_since.is_some()
+    }
+
+    /// Notes a failure, and returns the ability after it. `best_other` is the best ability among the other members.
     pub(super) fn fail(
         &mut self,
         now: Instant,
         ability: Ability,
-        is_another_able: bool,
+        best_other: Option<Ability>,
     ) -> Ability {
         self.working_since = None;
-        let since = *self.failing_since.get_or_insert(now);
-        match ability {
-            Ability::Able => Ability::Failing,
-            Ability::Failing if now >= since + FAILING_MAX && is_another_able => {
+        let has_lasted = now >= *self.failing_since.get_or_insert(now) + FAILING_MAX;
+        match (ability, best_other) {
+            (Ability::Able, Some(Ability::Unable)) if !has_lasted => Ability::Able,
+            (Ability::Able, _) | (Ability::Unable, Some(Ability::Failing)) => Ability::Failing,
+            (Ability::Failing, Some(Ability::Able)) if has_lasted => {
                 let is_relapse = self
                     .recovered_at
                     .is_some_and(|at| now < at + RELAPSE_WITHIN);
@@ -69,11 +79,18 @@ impl Failures {
     }
 
     /// Notes a success, and returns the ability after it.
-    pub(super) fn succeed(&mut self, now: Instant, ability: Ability) -> Ability {
-        let needed = match ability {
-            Ability::Able | Ability::Retired => return ability,
-            Ability::Failing => RECOVERY_MIN,
-            Ability::Unable => self.recovery,
+    pub(super) fn succeed(
+        &mut self,
+        now: Instant,
+        ability: Ability,
+        best_other: Option<Ability>,
+    ) -> Ability {
+        let needed = match (ability, best_other) {
+            _ if !self.is_failing() => return ability,
+            (Ability::Retired, _) => return ability,
+            (Ability::Unable, Some(Ability::Failing)) => return Ability::Failing,
+            (Ability::Able | Ability::Failing, _) => RECOVERY_MIN,
+            (Ability::Unable, _) => self.recovery,
         };
         if now < *self.working_since.get_or_insert(now) + needed {
             return ability;

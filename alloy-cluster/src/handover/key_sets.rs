@@ -160,11 +160,10 @@ impl KeySets {
             .any(|peer| Obstacle::of(peer.ability).is_some() || !peer.missing.is_empty())
     }
 
-    /// Returns true if another member could take over keys of this node.
-    pub(super) fn is_another_able(&self) -> bool {
-        self.peers
-            .values()
-            .any(|peer| peer.ability == Ability::Able && peer.has_keys())
+    /// Returns the best ability among the other members that have keys.
+    pub(super) fn best_ability(&self) -> Option<Ability> {
+        let peers = self.peers.values().filter(|peer| peer.has_keys());
+        peers.map(|peer| peer.ability).min()
     }
 
     pub(super) fn do_zones_differ(&self) -> bool {

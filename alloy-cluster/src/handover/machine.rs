@@ -376,8 +376,8 @@ impl Handover {
     }
 
     /// Reports a failure that concerns all keys of this node, such as a full disk. If failures span 3 s and another
-    /// member has none, the keys move to the next members in rank. For a single key, see
-    /// [`report_unable`](Handover::report_unable).
+    /// member has none, the keys move to the next members in rank. While all members fail, each has its usual keys. For a
+    /// single key, see [`report_unable`](Handover::report_unable).
     ///
     /// While [`is_failing`](Handover::is_failing) is true, test the cause about once a second, and report each result
     /// here or to [`report_success`](Handover::report_success).
@@ -395,13 +395,13 @@ impl Handover {
 
     /// Returns true from a [failure](Handover::report_failure) until this node has recovered.
     pub fn is_failing(&self) -> bool {
-        self.placer.ability() != Ability::Able
+        self.placer.is_failing()
     }
 
     /// Returns true if another member has keys of this group, and no failure.
     #[doc(hidden)]
     pub fn is_another_able(&self) -> bool {
-        self.placer.key_sets.is_another_able()
+        self.placer.key_sets.best_ability() == Some(Ability::Able)
     }
 
     /// Returns true if the keys of a member go to others, because it cannot work.

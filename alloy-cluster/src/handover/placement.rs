@@ -441,14 +441,22 @@ impl Placer {
     }
 
     pub(super) fn report_failure(&mut self, now: Instant, queue: &mut SendQueue) -> Moved {
-        let is_another_able = self.all_skip && self.key_sets.is_another_able();
-        let ability = self.failures.fail(now, self.ability, is_another_able);
+        let ability = self.failures.fail(now, self.ability, self.best_other());
         self.set_ability(ability, queue)
     }
 
     pub(super) fn report_success(&mut self, now: Instant, queue: &mut SendQueue) -> Moved {
-        let ability = self.failures.succeed(now, self.ability);
+        let ability = self.failures.succeed(now, self.ability, self.best_other());
         self.set_ability(ability, queue)
+    }
+
+    pub(super) fn is_failing(&self) -> bool {
+        self.ability != Ability::Able || self.failures.is_failing()
+    }
+
+    /// Returns the best ability among the members that could take over keys of this node.
+    fn best_other(&self) -> Option<Ability> {
+        self.key_sets.best_ability().filter(|_| self.all_skip)
     }
 
     pub(super) fn set_ability(&mut self, ability: Ability, queue: &mut SendQueue) -> Moved {
