@@ -1,8 +1,11 @@
 //! [`Health`]: compares the age of this member's oldest undelivered record with that of the other members.
 //!
 //! The member is unable when that age is above 10 s, and has not fallen for as long, while others deliver on time. The limit is
-//! higher if they have been late, too, so a fault that all share moves nothing. Neither does a fault of the data: if requests fail
-//! while empty ones are answered, the same records would stop the next member, too.
+//! higher if they have been late, too, so a fault that all share moves nothing. The member takes its work back when no other
+//! delivers any more.
+//!
+//! If only requests with records fail, the cause is either this member's path or the records, which would stop the next member,
+//! too. So the member gives up its work, but only one member or fewer than half of them do that at the same time.
 
 use std::time::{Duration, Instant};
 
@@ -10,13 +13,13 @@ use alloy_wal::{Position, Watermarks};
 
 use super::context::Context;
 use super::types::{Action, Inability};
-use crate::dispatch::backlogs::sender_state::Pace;
+use crate::dispatch::backlogs::sender_state::{Pace, SenderState};
 use crate::timeouts::{ANSWER_TIMEOUT, DISK_TIMEOUT, HEALTH_INTERVAL};
 
 /// The fall of the lag that counts as progress. A smaller one is only the rhythm of the requests.
 const CATCH_UP_MIN: Duration = Duration::from_secs(1);
-/// The time before an unable member tries again for the first time.
-const REST_MIN: Duration = Duration::from_secs(60);
+/// The time before an unable member tries again for the first time. The handover adds 10 s, so the keys are back in a minute.
+const REST_MIN: Duration = Duration::from_secs(45);
 /// The lag at which this member is unable, if the others have had no delay.
 const LAG_MAX: Duration = Duration::from_secs(10);
 /// The multiple of the others' delay that is added to it. If 70 % of all requests fail, one of 10,000 takes that long.
@@ -46,7 +49,8 @@ pub(super) struct Health {
     /// The time by which the oldest record was overdue at the last look, and the time of that look.
     overdue: Duration,
     looked_at: Option<Instant>,
-    /// The lowest value of `overdue` while other members were on time, and for how long they have been since then.
+    /// The lowest value of `overdue` while other members were on time, and for how long they have been since then. While this
+    /// member is unable, `stuck_for` is the time for which no other has delivered.
     lowest: Duration,
     stuck_for: Duration,
     /// The highest value of `overdue`, which fades.
@@ -157,11 +161,15 @@ impl Health {
                 self.rest
             };
             // Some member has to own the keys.
-            let is_needed = context
-                .backlogs
-                .present()
-                .all(|(_, other)| other.has_given_up);
-            if is_needed || now >= since + rest {
+            let others = || context.backlogs.present().map(|(_, other)| other);
+            let is_needed = others().all(|other| other.has_given_up);
+            // A member that adopts a backlog is late for a moment, but it delivers.
+            let are_all_late = others().all(|other| !other.is_able && !is_on_time(other, now));
+            self.stuck_for = match are_all_late {
+                true => self.stuck_for + elapsed,
+                false => Duration::ZERO,
+            };
+            if is_needed || self.stuck_for >= ANSWER_TIMEOUT || now >= since + rest {
                 return self.recover();
             }
             self.probe(context);
@@ -187,16 +195,15 @@ impl Health {
             }
             if self.progress.is_failing {
                 self.probe(context);
-                if self
-                    .probe
-                    .answered
-                    .is_some_and(|at| now < at + ANSWER_TIMEOUT)
-                {
+                let answered = self.probe.answered;
+                let may_be_data = answered.is_some_and(|at| now < at + ANSWER_TIMEOUT);
+                if may_be_data && !may_one_more_give_up(context) {
                     return;
                 }
             }
             if self.stuck_for.min(overdue) >= LAG_MAX + delay * DELAY_FACTOR {
                 self.unable_since = Some(now);
+                self.stuck_for = Duration::ZERO;
                 self.rest = (self.rest * 2).clamp(REST_MIN, REST_MAX);
             }
         }
@@ -209,13 +216,27 @@ impl Health {
     }
 }
 
+/// Returns true if no other member has given up its work, or if most members keep theirs without this one.
+fn may_one_more_give_up(context: &Context) -> bool {
+    let others = || context.backlogs.present();
+    let given_up = others().filter(|(_, other)| other.has_given_up).count();
+    given_up == 0 || given_up + 1 < others().count() - given_up
+}
+
+/// Returns true if the member has delivered a record on time lately.
+fn is_on_time(other: &SenderState, now: Instant) -> bool {
+    other.pace.is_some_and(|pace| {
+        let age_ms = other.stamp_at(now).saturating_sub(pace.on_time_ms);
+        Duration::from_millis(age_ms) < DELIVERY_AGE_MAX
+    })
+}
+
 /// Returns the median delay of the members that deliver on time, or `None` if none does.
 fn delay_of_others(context: &Context) -> Option<Duration> {
     let mut delays = Vec::new();
     for (_, other) in context.backlogs.present() {
         let Some(pace) = other.pace else { continue };
-        let age_ms = other.stamp_at(context.now).saturating_sub(pace.on_time_ms);
-        if other.is_able && Duration::from_millis(age_ms) < DELIVERY_AGE_MAX {
+        if other.is_able && is_on_time(other, context.now) {
             delays.push(Duration::from_millis(pace.delay_ms).min(ANSWER_TIMEOUT));
         }
     }
