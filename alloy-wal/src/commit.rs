@@ -431,11 +431,13 @@ impl Log {
                 .file
                 .sync()
                 .map_err(|error| Error::io("sync", &segment.name, error))?;
+            self.count_file_sync();
         }
         if names {
             self.storage()
                 .sync_directory()
                 .map_err(|error| Error::io("sync", self.storage().location(), error))?;
+            self.count_file_sync();
         }
         Ok(())
     }

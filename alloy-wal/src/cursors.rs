@@ -468,12 +468,12 @@ impl CursorFile {
     }
 
     /// Saves like [`CursorFile::save`], unless both slots are known to have these cursors. So a slot that is damaged
-    /// later costs nothing in a log that is idle.
-    pub(crate) fn save_changes(&mut self, storage: &dyn Storage, saved: Saved) -> Result<()> {
+    /// later costs nothing in a log that is idle. Returns true if it has written.
+    pub(crate) fn save_changes(&mut self, storage: &dyn Storage, saved: Saved) -> Result<bool> {
         let content = saved.encode(0);
         let same = self.last_save.as_ref().filter(|(last, _)| *last == content);
         if same.is_some_and(|(_, is_in_both)| *is_in_both) {
-            return Ok(());
+            return Ok(false);
         }
         let is_in_both = same.is_some();
         self.save(storage, saved)?;
@@ -481,7 +481,7 @@ impl CursorFile {
         if content.len() <= self.slot_bytes as usize {
             self.last_save = Some((content, is_in_both));
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Makes the next call of [`CursorFile::save_changes`] write.

@@ -99,7 +99,9 @@ impl Log {
             )
         };
         let durable = saved.hint.durable;
-        file.save_changes(&*self.storage(), saved)?;
+        if file.save_changes(&*self.storage(), saved)? {
+            self.count_file_sync();
+        }
         let mut state = self.lock();
         state.consumers.saved(&snapshot, durable);
         state.cursor_bytes = file.bytes();
@@ -230,6 +232,7 @@ impl Log {
             result = result.and(self.free(segment));
         }
         let synced = self.storage().sync_directory();
+        let synced = synced.inspect(|()| self.count_file_sync());
         result.and(synced.map_err(|error| Error::io("sync", self.storage().location(), error)))
     }
 
@@ -338,6 +341,7 @@ impl Log {
             let _ = self.storage().remove(name);
             return Err(Error::io("sync", name, error));
         }
+        self.count_file_sync();
         Ok(file)
     }
 }

@@ -12,6 +12,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::sync::{Condvar, Mutex, MutexGuard};
 use std::task::{Context, Poll};
@@ -57,6 +58,7 @@ pub struct Log {
     pub(crate) notes: Mutex<Option<CursorFile>>,
     pub(crate) resumes: Resumes,
     recovery: Recovery,
+    file_syncs: Arc<AtomicU64>,
 }
 
 impl std::fmt::Debug for Log {
@@ -267,7 +269,18 @@ impl Log {
             notes: Mutex::new(found.notes),
             resumes: Resumes::default(),
             recovery: found.report,
+            file_syncs: Arc::default(),
         })
+    }
+
+    /// Returns the counter of [`Wal::file_syncs`], for a thread that watches the calls of this log.
+    #[doc(hidden)]
+    pub fn file_sync_counter(&self) -> Arc<AtomicU64> {
+        self.file_syncs.clone()
+    }
+
+    pub(crate) fn count_file_sync(&self) {
+        self.file_syncs.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Returns the report of recovery.
@@ -501,6 +514,10 @@ impl Wal for Log {
             memory_bytes: state.memory_bytes(),
             ..state.stats
         }
+    }
+
+    fn file_syncs(&self) -> u64 {
+        self.file_syncs.load(Ordering::Relaxed)
     }
 }
 

@@ -316,6 +316,13 @@ pub trait Wal: Send + Sync + 'static {
 
     /// Returns counters and gauges.
     fn stats(&self) -> Stats;
+
+    /// Returns a number that grows when the sync of a file or directory succeeds. One call can have several of these, so the
+    /// number tells a slow disk from one that hangs.
+    #[doc(hidden)]
+    fn file_syncs(&self) -> u64 {
+        self.stats().syncs
+    }
 }
 
 impl<W: Wal + ?Sized> Wal for Arc<W> {
@@ -369,5 +376,8 @@ impl<W: Wal + ?Sized> Wal for Arc<W> {
     }
     fn stats(&self) -> Stats {
         (**self).stats()
+    }
+    fn file_syncs(&self) -> u64 {
+        (**self).file_syncs()
     }
 }

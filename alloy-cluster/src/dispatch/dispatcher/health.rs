@@ -9,12 +9,12 @@
 
 use std::time::{Duration, Instant};
 
-use alloy_wal::{Position, Watermarks};
+use alloy_wal::Wal;
 
 use super::context::Context;
 use super::types::{Action, Inability};
 use crate::dispatch::backlogs::sender_state::{Pace, SenderState};
-use crate::timeouts::{ANSWER_TIMEOUT, DISK_TIMEOUT, HEALTH_INTERVAL};
+use crate::timeouts::{ANSWER_TIMEOUT, HEALTH_INTERVAL};
 
 /// The fall of the lag that counts as progress. A smaller one is only the rhythm of the requests.
 const CATCH_UP_MIN: Duration = Duration::from_secs(1);
@@ -30,6 +30,8 @@ const DELAY_HALF_LIFE: Duration = Duration::from_secs(30);
 const DELIVERY_AGE_MAX: Duration = Duration::from_secs(12);
 /// The longest time before an unable member tries again.
 const REST_MAX: Duration = Duration::from_secs(3600);
+/// The time after which one sync hangs. A slow one takes up to 6 s, and the keys have to move within 15 s.
+const SYNC_HANGS_AFTER: Duration = Duration::from_secs(7);
 
 /// The results of this member's requests.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -60,9 +62,9 @@ pub(super) struct Health {
     unable_since: Option<Instant>,
     /// The time before the member tries again. It doubles with each relapse.
     rest: Duration,
-    /// A position that is not synced yet, and the time by which it should be.
-    sync_due: Option<(Position, Instant)>,
-    is_slow: bool,
+    /// The log's number of syncs while a record waits for one, and the time by which the next should have returned.
+    sync_due: Option<(u64, Instant)>,
+    is_hanging: bool,
     probe: Probe,
 }
 
@@ -97,17 +99,22 @@ impl Health {
     pub(super) fn inability(&self) -> Option<Inability> {
         match self.unable_since {
             Some(_) => Some(Inability::CannotDeliver),
-            None => self.is_slow.then_some(Inability::SlowDisk),
+            None => self.is_hanging.then_some(Inability::SlowDisk),
         }
     }
 
-    pub(super) fn watch_syncs(&mut self, now: Instant, log: Watermarks, interval: Duration) {
+    /// Finds out whether the disk hangs. A record can wait for several slow syncs, so each that returns restarts the time.
+    pub(super) fn watch_syncs(&mut self, now: Instant, wal: &dyn Wal, interval: Duration) {
+        let (log, syncs) = (wal.watermarks(), wal.file_syncs());
+        let is_waiting = log.durable < log.staged;
+        // A log that refuses records may still sync its cursors.
+        let is_writable = !self.progress.is_unwritable;
         self.sync_due
-            .take_if(|(position, _)| log.durable >= log.staged.min(*position));
-        if self.sync_due.is_none() && log.durable < log.staged {
-            self.sync_due = Some((log.staged, now + interval + DISK_TIMEOUT));
+            .take_if(|(before, _)| !is_waiting || is_writable && syncs > *before);
+        if self.sync_due.is_none() && is_waiting {
+            self.sync_due = Some((syncs, now + interval + SYNC_HANGS_AFTER));
         }
-        self.is_slow = self.sync_due.is_some_and(|(_, due)| now >= due);
+        self.is_hanging = self.sync_due.is_some_and(|(_, due)| now >= due);
     }
 
     /// Notes an acknowledged record. If it is on time, older ones wait for their own reasons, such as a tenant's rate

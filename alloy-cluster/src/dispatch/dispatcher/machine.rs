@@ -601,7 +601,7 @@ impl Dispatcher {
         }
     }
 
-    /// Finds out whether the own log is behind, and whether its disk is slow.
+    /// Finds out whether the own log is behind, and whether its disk hangs.
     fn follow_own_log(&mut self) {
         let now = self.context.now;
         let Some(own) = self.logs.get_mut(&LogName::Own) else {
@@ -615,9 +615,8 @@ impl Dispatcher {
         if is_late || is_held || self.health.progress.is_failing || self.is_handing_over {
             own.fall_behind();
         }
-        let watermarks = own.log.wal.watermarks();
         self.health
-            .watch_syncs(now, watermarks, self.settings.sync_interval);
+            .watch_syncs(now, &*own.log.wal, self.settings.sync_interval);
     }
 
     /// Raises the marks, and measures how late this member is.

@@ -315,7 +315,7 @@ pub enum Action {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Inability {
-    /// A sync of its log takes seconds.
+    /// Records wait for a sync, and none has succeeded for 7 s. Syncs that are only slow do not count.
     SlowDisk,
     /// The member's records get older and older, while other members deliver on time.
     CannotDeliver,

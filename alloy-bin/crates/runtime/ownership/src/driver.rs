@@ -76,13 +76,14 @@ impl Ownership {
     pub(crate) async fn probe_storage(&self) {
         loop {
             tokio::time::sleep(HEALTH_INTERVAL).await;
-            let is_broken = storage_watch::look();
+            storage_watch::look();
             let failing = self.destinations().failing_sinks();
             let (mut is_another_able, mut has_work) = (false, self.destinations().has_backlog());
             for core in self.shards().groups() {
                 if core.sharing == Sharing::Alone {
                     continue;
                 }
+                let is_broken = storage_watch::is_broken_for(core.folder.get().map(AsRef::as_ref));
                 let inner = core.lock();
                 let receivers = inner.receivers.as_ref().unwrap_or(&failing);
                 let is_unable = is_broken || !receivers.is_disjoint(&failing);

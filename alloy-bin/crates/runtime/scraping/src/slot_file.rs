@@ -133,7 +133,7 @@ impl SlotFile {
     fn write(&self, places: &Places, range: RangeInclusive<usize>) -> io::Result<()> {
         let offset = (range.start() * ENTRY_BYTES) as u64;
         let bytes = places.entries[range].as_flattened();
-        checked_in(&self.folder, "the slots of scrapes", || {
+        checked_in(&self.folder, "the slots of scrapes", 0, || {
             self.file.write_all_at(bytes, offset)
         })
     }

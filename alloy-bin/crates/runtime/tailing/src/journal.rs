@@ -252,7 +252,7 @@ impl Inner {
         let at = (u64::from(slot.index) + 1) * SLOT_BYTES as u64
             + u64::from(slot.half) * HALF_BYTES as u64;
         let entry = encode(self.sequence, &noted);
-        checked_in(&self.folder, "positions", || {
+        checked_in(&self.folder, "positions", 0, || {
             self.file.write_all_at(&entry, at)
         })?;
         // The state changes only after the write: a write that failed is repeated into the same

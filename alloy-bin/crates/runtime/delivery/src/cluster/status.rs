@@ -53,7 +53,7 @@ impl Watcher {
         destination.set_unable(cannot_deliver);
         self.cannot_deliver
             .set(&CANNOT_DELIVER, cannot_deliver.then_some(endpoint));
-        // A late sync alone is no fault, because it may wait behind other calls that are only slow.
+        // The watch of the volume sees a call that hangs by itself, but not a log that keeps failing.
         if inability == Some(Inability::SlowDisk)
             && let Some(trouble) = logs.own.endpoint_log.disk_trouble().borrow().clone()
         {

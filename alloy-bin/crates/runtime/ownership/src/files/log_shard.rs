@@ -132,6 +132,7 @@ impl OwnPositions {
 
 impl LogShard {
     pub(crate) fn new(member: &Arc<LocalMember>, shard: Shard, folder: &Path) -> LogShard {
+        shard.set_folder(folder);
         let shard = Arc::new(shard);
         let clustered = shard.core.cluster.get().is_some().then(|| {
             shard.expect_saved_states();

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use alloy_cluster::{Hint, Membership};
-use alloy_system::internal::storage_watch::checked;
+use alloy_system::internal::storage_watch::checked_in;
 use alloy_system::{finished, spawn_blocking, storage};
 
 /// The file with the last view.
@@ -32,8 +32,10 @@ impl LastView {
     pub(crate) async fn follow(self, membership: &dyn Membership) {
         let write = |hint: Hint| {
             let path = self.path.clone();
-            let write =
-                move || checked("the list of members", || replace(&path, &hint.encode())).is_ok();
+            let write = move || {
+                let write = || replace(&path, &hint.encode());
+                checked_in(&path.with_file_name(""), "the list of members", 0, write).is_ok()
+            };
             async { finished(spawn_blocking(write).await) }
         };
         self.read().follow(membership, write).await;

@@ -1,6 +1,7 @@
 //! The keys of one component: their handover, the component's next tasks, and human-readable names.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant};
@@ -93,6 +94,8 @@ pub(crate) struct Core {
     pub(crate) preview: OnceLock<Box<Preview>>,
     /// Set if other members share the keys: the cluster, and the members that may have saved states of them.
     pub(crate) cluster: OnceLock<(Cluster, Hint)>,
+    /// Set if the work on the keys needs files in this folder, such as positions.
+    pub(crate) folder: OnceLock<PathBuf>,
     /// Set for shared logs: the task that answers lookups.
     pub(crate) lookups: OnceLock<mpsc::Sender<Incoming>>,
     /// Notified when there is a task for the component.
@@ -140,6 +143,7 @@ impl Core {
             labels: OnceLock::new(),
             preview: OnceLock::new(),
             cluster: OnceLock::new(),
+            folder: OnceLock::new(),
             lookups: OnceLock::new(),
             turn: Notify::new(),
             changed: Notify::new(),
@@ -352,6 +356,12 @@ impl Shard {
     /// Sets how the labels of a key are found. They are shown to users; only the first call counts.
     pub fn set_labels(&self, labels: Box<LabelsOf>) {
         let _ = self.core.labels.set(labels);
+    }
+
+    /// Makes the keys move while writes in this folder fail. Only the first call counts.
+    #[doc(hidden)]
+    pub fn set_folder(&self, folder: &Path) {
+        let _ = self.core.folder.set(folder.to_owned());
     }
 
     /// Sets the function for [`Ownership::preview`]. Only the first call counts.

@@ -1,39 +1,44 @@
-//! Tells whether the volume of `--storage.path` works. All calls on which collecting depends pass through
-//! [`timed`] or [`checked`].
+//! Tells whether the volume of `--storage.path` works. All calls on which collecting depends pass through this module.
 //!
-//! A fault ends only on a fact: the call has returned, or a test file was written while the volume had room.
+//! Slow is not broken: a call gets its time for each of its syncs. A fault ends only on a fact: the call has returned, or a
+//! test file was written.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, OnceLock};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use crate::account::lock;
-use crate::storage::{PROBE, is_full};
+use crate::storage::PROBE;
 use crate::{Condition, Fault, spawn_blocking};
 
-/// The time after which a call hangs. One call can have three syncs, which may take 2 s each.
+/// The time after which a write or one sync hangs. A slow sync takes up to 6 s.
 const HANGS_AFTER: Duration = Duration::from_secs(7);
 /// The time after which work that waits for a call will not be handed over. The other members need 3 s more to notice a silence.
 const BLOCKS_AFTER: Duration = Duration::from_secs(11);
-/// The free space that a volume needs after it was full, unless a twentieth of it is free.
-const ROOM_BYTES: u64 = 64 << 20;
 /// The size of the test file. It finds a quota that the free space does not show.
 const TEST_BYTES: usize = 1 << 20;
 
 const BROKEN: Fault = Fault::error(
     "Storage does not work",
     "a call to the volume of --storage.path hangs or fails",
-    "Repair the volume, or make room on it. Members with working volumes, if there are any, do this one's shared work until then.",
+    "Repair the volume, or make room on it. Members with working volumes, if there are any, do the shared work that needs it until then.",
 );
 
 static CALLS: Calls = Calls::new();
 
 /// Runs a call to the volume, which may hang. `what` names the data for users.
 pub fn timed<T>(what: &'static str, call: impl FnOnce() -> T) -> T {
-    let _running = CALLS.begin(what, Instant::now());
+    let _running = CALLS.begin(what, Instant::now(), None);
+    call()
+}
+
+/// Runs a call with any number of syncs like [`timed`]. Its time begins again whenever the counter of the syncs grows.
+pub fn timed_by_sync<T>(what: &'static str, syncs: Arc<AtomicU64>, call: impl FnOnce() -> T) -> T {
+    let _running = CALLS.begin(what, Instant::now(), Some(syncs));
     call()
 }
 
@@ -42,19 +47,28 @@ pub fn checked<T>(what: &'static str, write: impl FnOnce() -> io::Result<T>) -> 
     timed(what, write).inspect_err(|error| note_failure(what, error))
 }
 
-/// Runs a write that creates files in a folder like [`checked`]. Its failure lasts until a file can be created there, because
-/// the rest of the volume may work.
+/// Runs a write in the folder of a component, with at most this number of syncs. Its failure concerns only the work that
+/// needs the folder, and lasts until a file can be created there.
 pub fn checked_in<T>(
     folder: &Path,
     what: &'static str,
+    syncs_max: u32,
     write: impl FnOnce() -> io::Result<T>,
 ) -> io::Result<T> {
-    timed(what, write).inspect_err(|error| CALLS.fail(what, Some(folder), error))
+    let last_sync_at = Instant::now() + HANGS_AFTER * syncs_max.saturating_sub(1);
+    let _running = CALLS.begin(what, last_sync_at, None);
+    write().inspect_err(|error| CALLS.fail(what, Some(folder), error, 0))
 }
 
-/// Notes that a write to the volume has failed.
+/// Notes that a write has failed which all work needs.
 pub fn note_failure(what: &str, error: &io::Error) {
-    CALLS.fail(what, None, error);
+    CALLS.fail(what, None, error, 0);
+}
+
+/// Notes that the volume has no room for a file of this size, which all work needs. That lasts until so many bytes or a
+/// twentieth of the volume are free.
+pub fn note_full(what: &str, needed_bytes: u64) {
+    CALLS.fail(what, None, &io::ErrorKind::StorageFull.into(), needed_bytes);
 }
 
 /// Begins to watch the volume with this folder. Until then there is no fault.
@@ -67,17 +81,20 @@ pub fn fault() -> Option<String> {
     CALLS.fault()
 }
 
-/// Lists the fault as a problem, and tests the volume after a failure. Returns true if there is a fault. Call it every second.
-pub fn look() -> bool {
-    let Some((folder, condition)) = CALLS.watched.get() else {
-        return false;
+/// Lists the fault as a problem, and tests the volume after a failure. Call it every second.
+pub fn look() {
+    let Some((volume, condition)) = CALLS.watched.get() else {
+        return;
     };
-    let fault = fault();
-    condition.set(&BROKEN, fault.as_ref());
-    if lock(&CALLS.failure).is_some() && !CALLS.is_testing.swap(true, Ordering::Relaxed) {
-        spawn_blocking(|| CALLS.test(folder));
+    condition.set(&BROKEN, fault().as_ref());
+    if !lock(&CALLS.failures).is_empty() && !CALLS.is_testing.swap(true, Ordering::Relaxed) {
+        spawn_blocking(|| CALLS.test(volume));
     }
-    fault.is_some()
+}
+
+/// Returns true if a fault stops the work that needs the WALs, and this folder if there is one.
+pub fn is_broken_for(folder: Option<&Path>) -> bool {
+    CALLS.is_broken_for(folder)
 }
 
 /// Sets whether this agent has work that another one could take. It is kept current, because a call can block all tasks.
@@ -95,97 +112,136 @@ pub fn is_in_the_way() -> bool {
 
 /// The calls of a process.
 struct Calls {
-    /// The start and the name of each running call. A thread has at most one.
-    running: Mutex<Vec<(Instant, &'static str)>>,
-    /// The last failure, until a test has succeeded.
-    failure: Mutex<Option<Failure>>,
+    /// The running calls by their numbers. A thread has at most one.
+    running: Mutex<BTreeMap<u64, Call>>,
+    next_call: AtomicU64,
+    /// The last failure in each component's folder, until a test has succeeded. `None` stands for the whole volume.
+    failures: Mutex<BTreeMap<Option<PathBuf>, Failure>>,
     is_testing: AtomicBool,
     is_replaceable: AtomicBool,
     /// The folder, and the entry in the list of problems.
     watched: OnceLock<(PathBuf, Condition)>,
 }
 
+struct Call {
+    what: &'static str,
+    /// The time from which the call has to return within `HANGS_AFTER`.
+    since: Instant,
+    /// The counter of its syncs, and the value that it had at that time.
+    syncs: Option<(Arc<AtomicU64>, u64)>,
+}
+
 #[derive(Clone, PartialEq)]
 struct Failure {
     at: Instant,
     text: String,
-    /// The folder of the write, if that has to be tested instead of the volume's.
-    folder: Option<PathBuf>,
-    is_full: bool,
+    /// The free space without which the write would fail again.
+    needed_bytes: u64,
 }
 
 /// A call that ends when this is dropped.
-struct Running<'a>(&'a Calls, (Instant, &'static str));
+struct Running<'a>(&'a Calls, u64);
 
 impl Calls {
     const fn new() -> Self {
         Calls {
-            running: Mutex::new(Vec::new()),
-            failure: Mutex::new(None),
+            running: Mutex::new(BTreeMap::new()),
+            next_call: AtomicU64::new(0),
+            failures: Mutex::new(BTreeMap::new()),
             is_testing: AtomicBool::new(false),
             is_replaceable: AtomicBool::new(false),
             watched: OnceLock::new(),
         }
     }
 
-    fn begin(&self, what: &'static str, now: Instant) -> Running<'_> {
-        lock(&self.running).push((now, what));
-        Running(self, (now, what))
+    fn begin(
+        &self,
+        what: &'static str,
+        since: Instant,
+        syncs: Option<Arc<AtomicU64>>,
+    ) -> Running<'_> {
+        let syncs = syncs.map(|counter| {
+            let count = counter.load(Ordering::Relaxed);
+            (counter, count)
+        });
+        let number = self.next_call.fetch_add(1, Ordering::Relaxed);
+        lock(&self.running).insert(number, Call { what, since, syncs });
+        Running(self, number)
     }
 
     fn fault(&self) -> Option<String> {
         self.watched.get()?;
         match self.older_than(HANGS_AFTER) {
             Some(what) => Some(format!("a call for {what} does not return")),
-            None => Some(lock(&self.failure).as_ref()?.text.clone()),
+            None => Some(lock(&self.failures).values().next()?.text.clone()),
         }
     }
 
-    fn older_than(&self, age: Duration) -> Option<&'static str> {
-        let (began, what) = *lock(&self.running).iter().min()?;
-        (began.elapsed() >= age).then_some(what)
+    fn is_broken_for(&self, folder: Option<&Path>) -> bool {
+        let is_needed = |failed: &Option<PathBuf>| failed.is_none() || failed.as_deref() == folder;
+        self.watched.get().is_some()
+            && (self.older_than(HANGS_AFTER).is_some()
+                || lock(&self.failures).keys().any(is_needed))
     }
 
-    fn fail(&self, what: &str, folder: Option<&Path>, error: &io::Error) {
-        *lock(&self.failure) = Some(Failure {
-            folder: folder.map(Path::to_owned),
+    fn older_than(&self, age: Duration) -> Option<&'static str> {
+        let mut running = lock(&self.running);
+        running.values_mut().for_each(Call::follow_syncs);
+        let oldest = running.values().min_by_key(|call| call.since)?;
+        (oldest.since.elapsed() >= age).then_some(oldest.what)
+    }
+
+    fn fail(&self, what: &str, folder: Option<&Path>, error: &io::Error, needed_bytes: u64) {
+        let mut failures = lock(&self.failures);
+        let folder = folder.map(Path::to_owned);
+        let needed_before = failures.get(&folder).map_or(0, |last| last.needed_bytes);
+        let failure = Failure {
             at: Instant::now(),
             text: format!("cannot write {what}: {error}"),
-            is_full: is_full(error),
-        });
+            needed_bytes: needed_bytes.max(needed_before),
+        };
+        failures.insert(folder, failure);
     }
 
-    /// Forgets the failure if the volume works, and no other call has failed meanwhile. Blocks.
-    fn test(&self, folder: &Path) {
-        let before = lock(&self.failure).clone();
-        let _running = self.begin("a test file", Instant::now());
-        let needs_room = before.as_ref().is_some_and(|failure| failure.is_full);
-        // The folder of a removed component may be gone.
-        let failed = before
-            .as_ref()
-            .and_then(|failure| failure.folder.as_deref());
-        let folder = failed.filter(|failed| failed.exists()).unwrap_or(folder);
-        if (!needs_room || has_room(folder)) && write_test_file(folder).is_ok() {
-            lock(&self.failure).take_if(|failure| Some(&*failure) == before.as_ref());
+    /// Forgets each failure whose folder works, unless another call has failed there meanwhile. Blocks.
+    fn test(&self, volume: &Path) {
+        let failures = lock(&self.failures).clone();
+        for (failed, failure) in failures {
+            let _running = self.begin("a test file", Instant::now(), None);
+            // The folder of a removed component may be gone.
+            let folder = failed.as_deref().filter(|failed| failed.exists());
+            let folder = folder.unwrap_or(volume);
+            if has_room(folder, failure.needed_bytes) && write_test_file(folder).is_ok() {
+                lock(&self.failures).retain(|place, last| *place != failed || *last != failure);
+            }
         }
         self.is_testing.store(false, Ordering::Relaxed);
     }
 }
 
-impl Drop for Running<'_> {
-    fn drop(&mut self) {
-        let mut running = lock(&self.0.running);
-        if let Some(index) = running.iter().position(|call| *call == self.1) {
-            running.swap_remove(index);
+impl Call {
+    fn follow_syncs(&mut self) {
+        if let Some((counter, seen)) = &mut self.syncs {
+            let count = counter.load(Ordering::Relaxed);
+            if std::mem::replace(seen, count) != count {
+                self.since = Instant::now();
+            }
         }
     }
 }
 
-fn has_room(folder: &Path) -> bool {
-    rustix::fs::statvfs(folder).is_ok_and(|volume| {
-        volume.f_bavail.saturating_mul(volume.f_frsize) >= ROOM_BYTES
-            || volume.f_bavail >= volume.f_blocks / 20
-    })
+impl Drop for Running<'_> {
+    fn drop(&mut self) {
+        lock(&self.0.running).remove(&self.1);
+    }
+}
+
+fn has_room(folder: &Path, needed_bytes: u64) -> bool {
+    needed_bytes == 0
+        || rustix::fs::statvfs(folder).is_ok_and(|volume| {
+            volume.f_bavail.saturating_mul(volume.f_frsize) >= needed_bytes
+                || volume.f_bavail >= volume.f_blocks / 20
+        })
 }
 
 fn write_test_file(folder: &Path) -> io::Result<()> {
@@ -211,9 +267,9 @@ mod tests {
     fn a_call_is_a_fault_from_its_seventh_second_until_it_returns() {
         let calls = watched();
         let check = |seconds, expected| {
-            let _quick = calls.begin("slots", Instant::now());
+            let _quick = calls.begin("slots", Instant::now(), None);
             let began = Instant::now() - Duration::from_secs(seconds);
-            let _slow = calls.begin("the WAL", began);
+            let _slow = calls.begin("the WAL", began, None);
             assert_eq!(calls.fault().as_deref(), expected, "{seconds} s");
         };
         check(6, None);
@@ -222,11 +278,35 @@ mod tests {
     }
 
     #[test]
+    fn a_long_call_is_no_fault_while_its_syncs_return() {
+        let (calls, syncs) = (watched(), Arc::new(AtomicU64::new(3)));
+        let began = Instant::now() - Duration::from_secs(12);
+        let _slow = calls.begin("the WAL", began, Some(syncs.clone()));
+        assert!(calls.is_broken_for(None));
+        syncs.fetch_add(1, Ordering::Relaxed);
+        assert!(!calls.is_broken_for(None));
+        let _of_another_log = calls.begin("the WAL", began, Some(Arc::default()));
+        assert!(calls.is_broken_for(None));
+    }
+
+    #[test]
+    fn a_failure_in_a_folder_stops_only_the_work_that_needs_it() {
+        let (calls, error) = (watched(), io::Error::other("broken"));
+        let folders = [Some(Path::new("/v/a")), Some(Path::new("/v/b")), None];
+        let broken = || folders.map(|folder| calls.is_broken_for(folder));
+        calls.fail("positions", Some(Path::new("/v/a/")), &error, 0);
+        assert_eq!(broken(), [true, false, false]);
+        calls.fail("the WAL", None, &error, 0);
+        calls.fail("positions", folders[1], &error, 0);
+        assert_eq!(broken(), [true; 3]);
+    }
+
+    #[test]
     fn a_failure_lasts_until_a_test_file_is_written() {
         let volume = tempfile::tempdir().unwrap();
         let folder = volume.path().join("missing");
         let calls = watched();
-        calls.fail("positions", None, &io::Error::other("broken"));
+        calls.fail("positions", None, &io::Error::other("broken"), 0);
         calls.test(&folder);
         assert_eq!(calls.fault().unwrap(), "cannot write positions: broken");
         fs::create_dir(&folder).unwrap();
@@ -242,7 +322,7 @@ mod tests {
         let folder = volume.path().join("component");
         fs::write(&folder, "").unwrap();
         let calls = watched();
-        calls.fail("positions", Some(&folder), &io::Error::other("broken"));
+        calls.fail("positions", Some(&folder), &io::Error::other("broken"), 0);
         calls.test(volume.path());
         assert!(calls.fault().is_some());
         fs::remove_file(&folder).unwrap();

@@ -34,7 +34,7 @@ impl Driver {
                 // receivers' logs.
                 fanout.durable().await;
                 let save = move || {
-                    checked_in(&folder, "positions", || snapshot.save(&folder))?;
+                    checked_in(&folder, "positions", 2, || snapshot.save(&folder))?;
                     replaced
                         .iter()
                         .for_each(|folder| mark_replaced(&components, folder));

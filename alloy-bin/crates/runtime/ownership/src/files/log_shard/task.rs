@@ -19,7 +19,7 @@ use super::{LOOKUPS, OwnPositions, Targets, lock};
 use crate::member::local::LocalMember;
 use crate::member::shard::{Shard, Turn};
 use alloy_cluster::timeouts::{DISK_TIMEOUT, SAVE_INTERVAL};
-use alloy_system::internal::storage_watch::{checked, checked_in};
+use alloy_system::internal::storage_watch::checked_in;
 use alloy_system::{finished, join, storage};
 
 /// The pause after a failed write, and between two looks of a member that hears no other one.
@@ -277,7 +277,9 @@ impl Task {
         }
         self.write = Some(spawn_blocking(move || {
             let folder = file.path().with_file_name("");
-            let result = checked_in(&folder, "positions", || match all {
+            // A new file is synced, and so is its folder. That may be new, too.
+            let syncs_max = if all.is_some() { 3 } else { 0 };
+            let result = checked_in(&folder, "positions", syncs_max, || match all {
                 Some(all) => file.replace(all.iter().map(Record::to_saved)),
                 None => file.append(changed.iter().map(Record::to_saved)),
             });
@@ -310,9 +312,10 @@ impl Task {
         };
         self.sync_at = None;
         // After a failed sync, a power loss costs the latest states of this member. The second member has them too.
-        self.sync = file
-            .handle()
-            .map(|file| spawn_blocking(move || _ = checked("positions", || file.sync_data())));
+        let folder = file.path().with_file_name("");
+        self.sync = file.handle().map(|file| {
+            spawn_blocking(move || _ = checked_in(&folder, "positions", 1, || file.sync_data()))
+        });
     }
 
     async fn save_last(&mut self) {
