@@ -6,10 +6,12 @@
 //! | `calls.rs` | the calls of the sink |
 //! | `output.rs` | [`Output`], with which a job appends |
 //! | `driver.rs` | the loop that runs the outbox and its syncs |
+//! | `failing_jobs.rs` | the keys whose jobs keep failing |
 
 mod builder;
 mod calls;
 mod driver;
+mod failing_jobs;
 mod output;
 
 use std::fmt::Display;
@@ -215,7 +217,7 @@ impl<F: LogFolder, T: Clone + Send + 'static> Pipeline<F, T> {
 
     /// Runs jobs that return a `Result`, as [`run`](Pipeline::run) does. After an error, a job starts again a second after its
     /// records are delivered or given up. The error shows in [`DeliveryStatus::last_error`] and in the node's events, unless
-    /// the job was told to stop.
+    /// the job was told to stop. If all jobs of this member keep failing while other members deliver, its keys move to those.
     ///
     /// # Errors
     /// Those of [`run`](Pipeline::run).

@@ -2,7 +2,7 @@
 //!
 //! The member is unable when that age is above 10 s, and has not fallen for as long, while others deliver on time. The limit is
 //! higher if they have been late, too, so a fault that all share moves nothing. The member takes its work back when no other
-//! delivers any more.
+//! delivers any more. While all jobs of a pipeline fail, it has no records, and the time of these failures counts as that age.
 //!
 //! If only requests with records fail, the cause is either this member's path or the records, which would stop the next member,
 //! too. So the member gives up its work, but only one member or fewer than half of them do that at the same time.
@@ -48,6 +48,8 @@ pub struct Progress {
 #[derive(Default)]
 pub(super) struct Health {
     pub(super) progress: Progress,
+    /// The time for which every job of this member has failed.
+    pub(super) jobs_failing_for: Duration,
     /// The time by which the oldest record was overdue at the last look, and the time of that look.
     overdue: Duration,
     looked_at: Option<Instant>,
@@ -157,10 +159,13 @@ impl Health {
     /// Takes the time by which the oldest record is overdue that waits for nothing but the destination.
     pub(super) fn advance(&mut self, context: &mut Context, overdue: Duration) {
         let now = context.now;
+        // A step of the clock, a stall or an adopted log raises the age at once.
+        let has_jumped = overdue > self.overdue + ANSWER_TIMEOUT;
+        let overdue = overdue.max(self.jobs_failing_for);
         let elapsed = now - self.looked_at.replace(now).unwrap_or(now);
         let fading = 0.5_f64.powf(elapsed.div_duration_f64(DELAY_HALF_LIFE));
         self.delay = self.delay.mul_f64(fading).max(overdue.min(ANSWER_TIMEOUT));
-        let before = std::mem::replace(&mut self.overdue, overdue);
+        self.overdue = overdue;
         if let Some(since) = self.unable_since {
             let rest = if self.probe.has_failed {
                 REST_MAX
@@ -193,8 +198,6 @@ impl Health {
                 }
                 return;
             };
-            // A step of the clock, a stall or an adopted log raises the age at once.
-            let has_jumped = overdue > before + ANSWER_TIMEOUT;
             self.stuck_for += elapsed;
             if has_jumped || overdue + CATCH_UP_MIN < self.lowest {
                 self.lowest = overdue;

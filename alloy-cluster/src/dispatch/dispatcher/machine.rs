@@ -524,6 +524,12 @@ impl Dispatcher {
         self.stamp(now) + self.context.random() % 1000
     }
 
+    /// Sets the time for which every job of this member has failed. It counts like the age of an undelivered record.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn set_jobs_failing_for(&mut self, time: Duration) {
+        self.health.jobs_failing_for = time;
+    }
+
     pub(crate) fn view(&self) -> &View {
         &self.context.view
     }

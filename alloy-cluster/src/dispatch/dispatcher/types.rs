@@ -317,7 +317,7 @@ pub enum Action {
 pub enum Inability {
     /// Records wait for a sync, and none has succeeded for 7 s. Syncs that are only slow do not count.
     SlowDisk,
-    /// The member's records get older and older, while other members deliver on time.
+    /// The member's records get older and older, or all its jobs keep failing, while other members deliver on time.
     CannotDeliver,
 }
 
@@ -373,6 +373,11 @@ pub struct DeliveryStatus {
     pub waiting_keys: u64,
     /// The keys whose last request has failed.
     pub failing_keys: Vec<Key>,
+    /// The number of keys whose jobs have returned an error or have panicked, and have not worked since.
+    pub failing_jobs: u64,
+    /// The longest time between the first and the last failure of such a job. A job that fails before it appends has no
+    /// backlog, so alert on this and on `backlog_age`.
+    pub jobs_failing_for: Duration,
     /// The number of appends that have failed, except those of jobs whose keys have moved.
     pub failed_appends: u64,
     /// The last error of the sink, of an append or of a job. It stays after they have recovered.

@@ -11,6 +11,7 @@ use tokio::time::{sleep, timeout_at};
 
 use super::Numbering;
 use super::calls::Calls;
+use super::failing_jobs::FailingJobs;
 use super::output::{AppendError, Job};
 use crate::dispatch::dispatcher::DeliveryStatus;
 use crate::handover::STATE_BYTES_MAX;
@@ -73,15 +74,24 @@ struct Turn {
     /// The number of undelivered records of removed keys.
     removed_records: u64,
     failed_appends: u64,
+    failing_jobs: FailingJobs,
     leaving: Option<(Instant, oneshot::Sender<DeliveryStatus>)>,
 }
 
 struct Running {
     job: Arc<Job>,
+    started: Instant,
     saved: Option<Bytes>,
     /// The position of the job's last record.
     position: Option<u64>,
     stopping: Option<oneshot::Sender<()>>,
+}
+
+impl Running {
+    /// Returns true if the job has ended without a stop, because it has panicked or was aborted.
+    fn has_crashed(&self) -> bool {
+        self.stopping.is_none() && self.job.state.is_over()
+    }
 }
 
 impl Driver {
@@ -100,6 +110,7 @@ impl Driver {
             ended: Vec::new(),
             removed_records: 0,
             failed_appends: 0,
+            failing_jobs: FailingJobs::default(),
             leaving: None,
         });
         let mut report_at = Instant::now();
@@ -123,8 +134,10 @@ impl Driver {
                 }
                 turn.forget_aborted_jobs();
                 turn.free_full_log();
+                let owned = worker.stats().acting;
+                turn.report_failing_jobs(&worker, owned);
                 let mut status = turn.status();
-                status.owned_keys = worker.stats().acting as u64;
+                status.owned_keys = owned as u64;
                 #[cfg(feature = "tracing")]
                 if status.last_error != self.status.borrow().last_error {
                     tracing::warn!(error = status.last_error, "the pipeline has an error");
@@ -210,6 +223,9 @@ impl Turn {
             }
             Command::Stop(key, error, reply) => {
                 if let Some(error) = error {
+                    if let Some(running) = self.running.get(&key) {
+                        self.failing_jobs.handle_failed(now, key, running.started);
+                    }
                     self.outbox
                         .set_error(format!("the job of key {key} has failed: {error}"));
                 }
@@ -233,15 +249,18 @@ impl Turn {
     /// Makes a job the one that appends for its key. Returns false if its progress is unknown.
     fn start(&mut self, now: Instant, job: Arc<Job>) -> bool {
         let key = job.state.key();
-        self.running.insert(
-            key,
-            Running {
-                job: job.clone(),
-                saved: None,
-                position: None,
-                stopping: None,
-            },
-        );
+        let running = Running {
+            job: job.clone(),
+            started: now,
+            saved: None,
+            position: None,
+            stopping: None,
+        };
+        if let Some(last) = self.running.insert(key, running)
+            && last.has_crashed()
+        {
+            self.failing_jobs.handle_failed(now, key, last.started);
+        }
         let Some(numbering) = self.numbering else {
             // A job that was aborted may have left progress, which is older than that of this one.
             self.outbox.forget_key(key);
@@ -292,6 +311,7 @@ impl Turn {
         self.outbox
             .append_at(now, key, records, positions, Some(progress))?;
         running.position = last;
+        self.failing_jobs.handle_appended(key);
         job.follow(&self.outbox);
         Ok(())
     }
@@ -326,6 +346,10 @@ impl Turn {
     fn forget_aborted_jobs(&mut self) {
         self.running.retain(|key, running| {
             let is_over = running.job.state.is_over();
+            if running.has_crashed() {
+                self.failing_jobs
+                    .handle_failed(Instant::now(), *key, running.started);
+            }
             if is_over {
                 self.outbox.forget_key(*key);
                 self.ended.push(running.job.clone());
@@ -334,8 +358,18 @@ impl Turn {
         });
     }
 
+    /// Tells the dispatcher for how long all jobs have failed. It compares that with the deliveries of the other members.
+    fn report_failing_jobs<T>(&mut self, worker: &WorkerHandle<T>, owned: usize) {
+        self.failing_jobs
+            .expire(Instant::now(), |key| worker.is_acting(key));
+        let dispatcher = self.outbox.dispatcher_mut();
+        dispatcher.set_jobs_failing_for(self.failing_jobs.all_for(owned));
+    }
+
     fn status(&self) -> DeliveryStatus {
         let mut status = self.outbox.status();
+        status.failing_jobs = self.failing_jobs.len() as u64;
+        status.jobs_failing_for = self.failing_jobs.longest();
         status.failed_appends = self.failed_appends;
         if self.numbering.is_some_and(Numbering::replays) {
             // The jobs read all other records again.

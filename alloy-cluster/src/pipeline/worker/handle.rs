@@ -183,6 +183,13 @@ impl<T> WorkerHandle<T> {
     pub fn job_stats(&self) -> JobStats {
         *lock(&self.shared.stats)
     }
+
+    /// Returns true if the key runs on this node.
+    #[cfg(feature = "wal")]
+    pub(crate) fn is_acting(&self, key: Key) -> bool {
+        let status = self.shared.with_handover(|handover| handover.status(key));
+        status.is_some_and(|status| status.activity == crate::handover::Activity::Acting)
+    }
 }
 
 impl<T> Clone for WorkerHandle<T> {
