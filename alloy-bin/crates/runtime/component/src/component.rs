@@ -216,6 +216,8 @@ pub struct Health {
 struct Troubles {
     /// Reported by the component itself.
     own: Option<String>,
+    /// True if that problem leaves a part of the component's targets up to date.
+    is_partial: bool,
     /// The problem with the arguments that the component was given last.
     arguments: Option<String>,
     /// Set when the component's task has ended; the problem remains until the component is built again.
@@ -251,7 +253,23 @@ impl Health {
 
     /// Reports a problem; `/-/healthy` shows it until [`Health::ok`] is called.
     pub fn unhealthy(&self, reason: impl Into<String>) {
-        self.lock().own = Some(reason.into());
+        let mut troubles = self.lock();
+        (troubles.own, troubles.is_partial) = (Some(reason.into()), false);
+    }
+
+    /// Reports a problem like [`Health::unhealthy`], for a discovery that still learns of changes in its other sources.
+    #[doc(hidden)]
+    pub fn unhealthy_in_part(&self, reason: impl Into<String>) {
+        let mut troubles = self.lock();
+        (troubles.own, troubles.is_partial) = (Some(reason.into()), true);
+    }
+
+    /// Returns true if the component has a problem that concerns all its work.
+    #[doc(hidden)]
+    pub fn fails_altogether(&self) -> bool {
+        let troubles = self.lock();
+        let is_whole = troubles.own.is_some() && !troubles.is_partial;
+        is_whole || troubles.ended.is_some() || troubles.arguments.is_some()
     }
 
     /// Sets the outages that may end by themselves, such as an endpoint that does not answer. Status

@@ -28,7 +28,7 @@ pub(super) fn report(nodes: &[Node], changes: &Changes, ownership: &Ownership) -
         };
         let own = health.map_or(Duration::ZERO, Health::refresh_interval);
         // Only a discovery has an interval.
-        let is_failing = !own.is_zero() && health.and_then(Health::trouble).is_some();
+        let is_failing = !own.is_zero() && health.is_some_and(Health::fails_altogether);
         let is_outdated = is_failing || node.needs.iter().any(|(_, need)| outdated[*need]);
         let interval = node
             .needs

@@ -143,13 +143,13 @@ impl Kubernetes {
     fn look(&self, groups: &mut TargetGroups) -> bool {
         let sources = groups.sources();
         let troubles = sources.troubles();
+        let reason = || format!("targets may be out of date: {}", troubles.join("; "));
         if troubles.is_empty() {
             self.health.ok();
+        } else if sources.fail_altogether() {
+            self.health.unhealthy(reason());
         } else {
-            self.health.unhealthy(format!(
-                "targets may be out of date: {}",
-                troubles.join("; ")
-            ));
+            self.health.unhealthy_in_part(reason());
         }
         let have_answered = sources.have_answered();
         // The previous targets stay until all objects are known.

@@ -301,7 +301,7 @@ impl SourcePodlogs {
                     }
                     shown = problems.iter().cloned().collect();
                 }
-                self.tell_health(watched.troubles(), &problems);
+                self.tell_health(&watched, &problems);
                 if have_answered {
                     self.health.discovered(COLLECT);
                 }
@@ -316,7 +316,8 @@ impl SourcePodlogs {
         }
     }
 
-    fn tell_health(&self, troubles: Vec<String>, problems: &[String]) {
+    fn tell_health(&self, watched: &Watched, problems: &[String]) {
+        let troubles = watched.troubles();
         let stale = (!troubles.is_empty())
             .then(|| format!("pods may be out of date: {}", troubles.join("; ")));
         let first = problems
@@ -328,8 +329,10 @@ impl SourcePodlogs {
             .collect();
         if all.is_empty() {
             self.health.ok()
-        } else {
+        } else if watched.podlogs.trouble().is_some() || watched.pods.sources().fail_altogether() {
             self.health.unhealthy(all.join("; "))
+        } else {
+            self.health.unhealthy_in_part(all.join("; "))
         }
     }
 }

@@ -166,6 +166,18 @@ impl Sources {
         troubles
     }
 
+    /// Returns true if some kind of object that targets need cannot be watched in any of its namespaces.
+    #[doc(hidden)]
+    pub fn fail_altogether(&self) -> bool {
+        self.pods.all_fail()
+            || self.nodes.all_fail()
+            || self.namespaces.all_fail()
+            || self.services.all_fail()
+            || self.endpoints.all_fail()
+            || self.slices.all_fail()
+            || self.ingresses.all_fail()
+    }
+
     /// Notes each further change of an object in `changed`.
     pub(super) fn subscribe(&self, changed: &Arc<ChangedKeys>) {
         self.pods.subscribe(changed);
@@ -343,6 +355,10 @@ impl<T: Object> Stores<T> {
                 .iter()
                 .filter_map(|store| Some(format!("{}: {}", T::PLURAL, store.trouble()?))),
         );
+    }
+
+    fn all_fail(&self) -> bool {
+        self.are_watched() && self.0.iter().all(|store| store.trouble().is_some())
     }
 
     pub(super) fn generation(&self) -> u64 {

@@ -105,6 +105,13 @@ impl Listing {
             .filter_map(|(place, (_, trouble))| Some(format!("{place}: {}", trouble.as_ref()?)));
         troubles.collect()
     }
+
+    /// Returns true if there are places, and none of them can be read.
+    #[doc(hidden)]
+    pub fn fails_altogether(&self) -> bool {
+        let places = &lock(&self.contents).places;
+        !places.is_empty() && places.values().all(|(_, trouble)| trouble.is_some())
+    }
 }
 
 fn lock(contents: &Mutex<Contents>) -> MutexGuard<'_, Contents> {

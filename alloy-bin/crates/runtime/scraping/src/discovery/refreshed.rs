@@ -244,6 +244,8 @@ impl Results {
         let troubles: Vec<String> = troubles.collect();
         if troubles.is_empty() {
             self.health.ok();
+        } else if troubles.len() < known.len() {
+            self.health.unhealthy_in_part(troubles.join("; "));
         } else {
             self.health.unhealthy(troubles.join("; "));
         }
@@ -253,7 +255,8 @@ impl Results {
             self.metrics.targets.store(targets.count(), Relaxed);
             self.exports.set("targets", targets.into());
         }
-        if known.values().all(|known| known.has_answered) {
+        // The other members stand in for the targets of a place that only this one cannot read.
+        if known.is_empty() || known.values().any(|known| known.has_answered) {
             self.health.discovered(interval);
         }
     }

@@ -239,8 +239,10 @@ impl<M: Monitors> Operator<M> {
         let text: Vec<String> = text.into_iter().flatten().collect();
         if text.is_empty() {
             self.health.ok()
-        } else {
+        } else if state.fails_altogether() {
             self.health.unhealthy(text.join("; "))
+        } else {
+            self.health.unhealthy_in_part(text.join("; "))
         }
         state.shown = problems.into_iter().collect();
     }

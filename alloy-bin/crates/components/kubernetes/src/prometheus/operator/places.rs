@@ -229,6 +229,15 @@ impl Places {
             .collect()
     }
 
+    /// Returns true if there are places, and none of them can be read.
+    pub(super) fn fail_altogether(&self) -> bool {
+        let watched = self.watches();
+        let watched = watched.map(|watch| watch.groups.sources().fail_altogether());
+        let polled = self.polled.iter();
+        let polled = polled.map(|(_, listing)| listing.fails_altogether());
+        watched.chain(polled).reduce(|all, one| all && one) == Some(true)
+    }
+
     /// Returns the origin of a job's targets, or `None` while they are unknown.
     pub(super) fn origin(&self, finding: &Finding) -> Option<Origin> {
         let watches: Vec<&Watch> = match finding {

@@ -262,6 +262,12 @@ impl<M: Monitors> State<M> {
         self.made.len()
     }
 
+    /// Returns true if no change of a monitor can be seen, or no change of a target.
+    pub(super) fn fails_altogether(&self) -> bool {
+        let is_blind = self.stores.values().all(|store| store.trouble().is_some());
+        is_blind && !self.stores.is_empty() || self.places.fail_altogether()
+    }
+
     /// Returns the reasons why monitors or targets may be out of date.
     pub(super) fn troubles(&self) -> Vec<String> {
         let stores = self
