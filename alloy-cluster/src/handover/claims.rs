@@ -132,8 +132,9 @@ impl Handover {
         match entry.role {
             Role::Acting => {
                 let phase = self.phase();
-                let has_no_taker =
-                    entry.owner().is_none() || self.placer.ability() == Ability::Retired;
+                let lacks_group = |owner| self.placer.key_sets.lacks_group(owner);
+                let has_no_taker = entry.owner().is_none_or(lacks_group)
+                    || self.placer.ability() == Ability::Retired;
                 let is_last =
                     has_no_taker && phase == Phase::Leaving && !self.placer.has_successors();
                 // A key of another member continues until that member claims it, which it does not for a deleted key.

@@ -50,6 +50,8 @@ pub(super) struct KeySets {
     /// The keys that most members have dropped. This node does not stand in for them.
     deleted: BTreeSet<Key>,
     skew: Option<Duration>,
+    /// The digest of the setting from which this node derives zones and affinities.
+    pub(super) setting: u64,
     /// True while this node cannot learn that keys are deleted.
     pub(super) is_outdated: bool,
     round_at: Option<Instant>,
@@ -72,6 +74,10 @@ struct Peer {
     incarnation: u64,
     ability: Ability,
     zones: Agreement,
+    /// The member's setting for zones and affinities, if it has keys and sends one.
+    setting: Option<u64>,
+    /// True if the member answers as one without this group, so that it keeps no copies and takes no keys.
+    lacks_group: bool,
     compared: Option<Compared>,
     /// The keys of this node that the member does not know.
     missing: BTreeMap<Key, Missing>,
@@ -155,9 +161,13 @@ impl KeySets {
 
     /// Returns true if some member may be skipped for some key.
     pub(super) fn has_obstacles(&self) -> bool {
-        self.peers
-            .values()
-            .any(|peer| Obstacle::of(peer.ability).is_some() || !peer.missing.is_empty())
+        self.peers.values().any(|peer| {
+            Obstacle::of(peer.ability).is_some() || !peer.missing.is_empty() || peer.lacks_group
+        })
+    }
+
+    pub(super) fn lacks_group(&self, name: &NodeName) -> bool {
+        self.peers.get(name).is_some_and(|peer| peer.lacks_group)
     }
 
     /// Returns the best ability among the other members that have keys.
@@ -167,9 +177,10 @@ impl KeySets {
     }
 
     pub(super) fn do_zones_differ(&self) -> bool {
-        self.peers
-            .values()
-            .any(|peer| matches!(peer.zones, Agreement::Different | Agreement::NoZones))
+        self.peers.values().any(|peer| {
+            peer.setting.is_some_and(|theirs| theirs != self.setting)
+                || matches!(peer.zones, Agreement::Different | Agreement::NoZones)
+        })
     }
 
     /// Notes that a key has joined the set of this node.
@@ -242,7 +253,8 @@ impl KeySets {
         self.round_at = self.round_at.map(|_| to);
     }
 
-    /// Compares the zones in a member's summary with the digest of this node's zones.
+    /// Takes the setting from a member's summary. If that shows no difference, compares the digests of the zones, which is
+    /// possible only while both have the same keys. Older members send no setting, and a label can differ under the same one.
     pub(super) fn compare_zones(
         &mut self,
         now: Instant,
@@ -253,7 +265,11 @@ impl KeySets {
         let Some(peer) = self.peers.get_mut(from) else {
             return;
         };
+        // A member without keys may not have its configuration yet.
+        peer.setting = summary.setting.filter(|_| summary.digest != 0);
         peer.zones = match peer.zones {
+            // A result under different settings would outlast them.
+            _ if peer.setting.is_some_and(|theirs| theirs != self.setting) => Agreement::Same,
             _ if summary.digest != 0 && summary.zones == 0 => Agreement::NoZones,
             _ if summary.digest == 0 || summary.zones == zones => Agreement::Same,
             Agreement::Different => Agreement::Different,
@@ -278,6 +294,7 @@ impl KeySets {
             return Vec::new();
         };
         peer.ability = summary.ability;
+        peer.lacks_group = summary.digest == 0 && summary.setting.is_none();
         let mine = self.digest;
         let theirs = summary.digest;
         let missing = if mine == theirs || mine == 0 {
@@ -330,6 +347,12 @@ impl KeySets {
         let known: HashSet<Key> = reply.keys.into_iter().collect();
         let missing = table.wanted_among(|key| is_in(reply.buckets, key) && !known.contains(&key));
         self.note_missing(now, from, reply.digest, missing.collect(), table)
+    }
+
+    /// Notes that a member has the group, because it claims a key. Returns true if that is news.
+    pub(super) fn note_group(&mut self, from: &NodeName) -> bool {
+        let peer = self.peers.get_mut(from);
+        peer.is_some_and(|peer| std::mem::take(&mut peer.lacks_group))
     }
 
     /// Notes that a member knows a key, because it claims it. Returns the key if it counted as missing.

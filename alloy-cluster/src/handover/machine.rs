@@ -157,6 +157,18 @@ impl Handover {
         self.apply(now, moved);
     }
 
+    /// Does the same as [`set_affinities`](Handover::set_affinities), and sets the digest of the setting from which zones and
+    /// affinities are derived. They count only while all members have the same one, whichever keys these have.
+    #[doc(hidden)]
+    pub fn set_grouping(&mut self, now: Instant, setting: u64, affinities: &[(Key, Option<Key>)]) {
+        let regrouped = self
+            .placer
+            .set_affinities(affinities, &self.table, &mut self.queue);
+        let moved = self.placer.set_setting(setting, &mut self.queue);
+        self.apply(now, regrouped);
+        self.apply(now, moved);
+    }
+
     /// Changes the set of keys. Returns the keys that have left it, and then those that have joined it.
     fn change_set(
         &mut self,
@@ -746,9 +758,12 @@ impl Handover {
     }
 
     /// Returns true if the successor has this version of the key's state or a newer one, or `None` if there is no
-    /// successor.
+    /// successor. A member that lacks the group does not count as one.
     pub fn is_replicated(&self, key: Key, version: Version) -> Option<bool> {
-        self.table.get(key)?.seats.keeper(self.members.me())?;
+        let keeper = self.table.get(key)?.seats.keeper(self.members.me())?;
+        if self.placer.key_sets.lacks_group(keeper) {
+            return None;
+        }
         let acknowledged = self.table.replicas().acknowledged(key);
         Some(acknowledged.is_some_and(|has| has.term == version.term && has >= version))
     }

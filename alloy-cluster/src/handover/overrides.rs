@@ -9,7 +9,7 @@
 //! | affinity | the key has the pin and the order of another number, which it shares with keys that should stay together |
 //!
 //! Members that disagree on the zone of a key would leave it to each other, or both work on it. So zones and affinities count
-//! only while all members have the same ones. Obstacles concern members, and come from their summaries (`key_sets.rs`).
+//! only while all members have the same ones, and the same setting for them. Obstacles concern members, and come from their summaries (`key_sets.rs`).
 //!
 //! Each member decides on its own pins only, and sends all of them whenever they change. They end with its active life.
 //! The pin with the higher term counts if a key has two, and the other member removes its own. A lost message is repeated

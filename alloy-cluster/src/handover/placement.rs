@@ -142,9 +142,10 @@ impl Placer {
     fn ranked(&self, key: Key) -> Seats {
         let members = self.view.members();
         let mut rank = self.rank(key, &self.view, 2);
+        let lacks_group = |index: &usize| self.key_sets.lacks_group(self.name(*index));
         let is_skipped = rank
             .iter()
-            .any(|index| !self.is_eligible(self.name(*index), key));
+            .any(|index| !self.is_eligible(self.name(*index), key) || lacks_group(index));
         if is_skipped && !self.key_sets.is_deleted(key) {
             rank = self.rank(key, &self.view, members.len());
             // The sort is stable, so an obstacle that all members share changes nothing.
@@ -153,6 +154,8 @@ impl Placer {
                 let is_outside = zone.is_some_and(|zone| *members[*index].zone != *zone);
                 (self.obstacle(self.name(*index), key), is_outside)
             });
+            // A member without the group stays the owner of a new key during the grace, but it keeps no copy.
+            rank[1..].sort_by_key(lacks_group);
         }
         let mut names = rank.into_iter().map(|index| self.name(index).clone());
         Seats {
@@ -270,8 +273,10 @@ impl Placer {
             return false;
         }
         self.view.members().iter().any(|member| {
-            let is_retired = self.key_sets.ability(&member.node.name) == Some(Ability::Retired);
-            member.node.name != self.me && member.phase != Phase::Leaving && !is_retired
+            let name = &member.node.name;
+            let takes_none = self.key_sets.ability(name) == Some(Ability::Retired)
+                || self.key_sets.lacks_group(name);
+            *name != self.me && member.phase != Phase::Leaving && !takes_none
         })
     }
 
@@ -406,6 +411,15 @@ impl Placer {
         Moved::keys(keys)
     }
 
+    /// Replaces the digest of the setting for zones and affinities, and tells all members of a change.
+    pub(super) fn set_setting(&mut self, setting: u64, queue: &mut SendQueue) -> Moved {
+        if std::mem::replace(&mut self.key_sets.setting, setting) == setting {
+            return Moved::default();
+        }
+        self.ask_all(queue);
+        Moved::all_if(self.review_zones())
+    }
+
     /// Replaces the key's part of the digest. Returns the key if it is in the table.
     fn update_digest(&mut self, key: Key, before: u64, table: &Table) -> Option<Key> {
         if table.get(key)?.wanted {
@@ -499,6 +513,7 @@ impl Placer {
             digest: self.key_sets.digest(),
             zones: self.zones_digest,
             your_pins: self.overrides.pins_digest(to),
+            setting: Some(self.key_sets.setting),
         }
     }
 
@@ -534,12 +549,14 @@ impl Placer {
         table: &Table,
         queue: &mut SendQueue,
     ) -> Moved {
-        let before = self.key_sets.ability(from);
-        Moved {
-            keys: self.key_sets.compare(now, from, summary, table, queue),
-            is_all: before
-                .is_some_and(|before| Obstacle::of(before) != Obstacle::of(summary.ability)),
-        }
+        let standing = |key_sets: &KeySets| {
+            let obstacle = key_sets.ability(from).and_then(Obstacle::of);
+            (obstacle, key_sets.lacks_group(from))
+        };
+        let before = standing(&self.key_sets);
+        let keys = self.key_sets.compare(now, from, summary, table, queue);
+        let is_all = standing(&self.key_sets) != before;
+        Moved { keys, is_all }
     }
 
     pub(super) fn handle_keys(
@@ -554,7 +571,10 @@ impl Placer {
 
     /// Notes that a member knows a key, because it claims it.
     pub(super) fn note_known(&mut self, from: &NodeName, key: Key) -> Moved {
-        Moved::keys(self.key_sets.note_known(from, key))
+        Moved {
+            is_all: self.key_sets.note_group(from),
+            ..Moved::keys(self.key_sets.note_known(from, key))
+        }
     }
 
     pub(super) fn own_pins(&self) -> &Terms {

@@ -11,7 +11,7 @@
 //!   7 rules             | hash of the sharder (u64) | hash of the options (u64) |
 //!   8 expected          | name (text) ...
 //!   9 established       |
-//!  10 summary           | 0 answer, 1 question | 0 able, 1 failing, 2 unable | digests of keys, zones, your pins (u64) |
+//!  10 summary           | 0 answer, 1 question | 0 able, 1 failing, 2 unable | digests of keys, zones, your pins, setting (u64) |
 //!  11 buckets           | digest (u64) | 128 sums (u32) |
 //!  12 keys              | the asker's digest (u64) | digest (u64) | one bit for each bucket (u128) | key (u64) ...
 //!  13 pins              | key (u64) | term (u32) ...
@@ -20,7 +20,7 @@
 //! ```
 //! Messages of other kinds are skipped. Members of version 1 (`membership/wire/versions.rs`) know the kinds 0 to 5, those of
 //! version 2 the kinds 0 to 7. The answer `saved` is sent only to members of version 3. Those know the kinds
-//! 0 to 12, and their summaries have only the first digest.
+//! 0 to 12, and their summaries have only the first digest. The setting is missing up to 0.5.0, and from a member without the group.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
@@ -92,6 +92,8 @@ pub(super) struct Summary {
     pub(super) zones: u64,
     /// The digest of the receiver's pins, as far as the sender knows them.
     pub(super) your_pins: u64,
+    /// The digest of the setting from which the sender derives zones and affinities.
+    pub(super) setting: Option<u64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -183,6 +185,9 @@ impl Message {
                 out.put_u64_le(summary.digest);
                 out.put_u64_le(summary.zones);
                 out.put_u64_le(summary.your_pins);
+                if let Some(setting) = summary.setting {
+                    out.put_u64_le(setting);
+                }
             }
             Message::Pins(terms) => {
                 out.put_u8(13);
@@ -316,6 +321,7 @@ fn take_summary(mut bytes: &[u8]) -> Result<Summary, CodecError> {
         digest,
         zones,
         your_pins,
+        setting: take_u64(&mut bytes).ok(),
     })
 }
 
@@ -489,6 +495,7 @@ mod tests {
                 digest: 8,
                 zones: 9,
                 your_pins: 10,
+                setting: Some(11),
             }),
             Message::Pins(Terms::from([(1, 0), (7, 3)])),
             Message::Attachment {

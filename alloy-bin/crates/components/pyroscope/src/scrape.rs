@@ -215,6 +215,8 @@ impl Component for Scrape {
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
         let sharing = arguments.clustering.sharing;
         let shard = context.ownership.shard(&context.id, sharing);
+        let zone_labels = context.ownership.zone_labels(sharing);
+        shard.set_grouping(zone_labels.setting(&[]), &[]);
         let shared = Shared {
             keeper: shard.keeper(),
             receivers: Mutex::new(Fanout::new(Vec::new())),
@@ -223,7 +225,7 @@ impl Component for Scrape {
         };
         let scrape = Scrape {
             shard,
-            zone_labels: context.ownership.zone_labels(sharing),
+            zone_labels,
             id: context.id,
             health: context.health,
             sharing,

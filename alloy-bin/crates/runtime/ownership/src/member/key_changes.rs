@@ -41,6 +41,13 @@ impl Shard {
             .change(|handover, now| handover.set_affinities(now, affinities));
     }
 
+    /// See [`Handover::set_grouping`](alloy_cluster::Handover::set_grouping).
+    #[doc(hidden)]
+    pub fn set_grouping(&self, setting: u64, affinities: &[(u64, Option<u64>)]) {
+        self.core
+            .change(|handover, now| handover.set_grouping(now, setting, affinities));
+    }
+
     /// Changes the keys of the component in the whole cluster, whoever owns them.
     #[doc(hidden)]
     pub fn update_keys(&self, changes: KeyChanges) {

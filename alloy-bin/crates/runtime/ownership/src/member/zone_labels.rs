@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use alloy_cluster::{Key, StableKey};
+
 /// The labels that name the zone of a target, by priority. Without any, targets have no zones. Cheap to clone.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ZoneLabels(Arc<[String]>);
@@ -10,6 +12,12 @@ impl ZoneLabels {
     /// Creates the list from the names of the labels.
     pub fn new(names: impl IntoIterator<Item = String>) -> Self {
         ZoneLabels(names.into_iter().filter(|name| !name.is_empty()).collect())
+    }
+
+    /// Returns the digest of these labels and of those in `group_by`. IMPORTANT: members compare it.
+    #[doc(hidden)]
+    pub fn setting(&self, group_by: &[String]) -> u64 {
+        Key::of(format!("{}\n{}", self.0.join(","), group_by.join(",")))
     }
 
     /// Returns the zone of a target. `label` returns the value of one of its labels.

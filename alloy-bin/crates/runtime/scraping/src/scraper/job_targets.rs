@@ -87,6 +87,7 @@ impl JobTargets {
             Some(job) if job.preparation == preparation => job,
             before => {
                 std::mem::take(self).remove(changes);
+                changes.setting = Some(preparation.setting());
                 let job = Job::new(preparation, settings.clone(), before.as_deref());
                 self.job.insert(Arc::new(job)).clone()
             }

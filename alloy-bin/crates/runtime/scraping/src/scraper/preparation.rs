@@ -72,6 +72,11 @@ impl Preparation {
         Preparation { rules, ..self }
     }
 
+    /// Returns the digest of the labels that give targets their zones and groups.
+    pub(super) fn setting(&self) -> u64 {
+        self.zone_labels.setting(self.grouping.names())
+    }
+
     /// Keeps the targets of each group on one member.
     #[must_use]
     pub fn with_grouping(self, grouping: Grouping) -> Self {

@@ -24,6 +24,8 @@ pub struct TargetChanges {
     pub(super) added: Vec<Described>,
     /// The keys whose job has other settings.
     pub(super) reconfigured: Vec<u64>,
+    /// The digest of the labels for zones and groups, if a job has a new preparation. All jobs of a component have the same.
+    pub(super) setting: Option<u64>,
 }
 
 /// The effect of some [`TargetChanges`] on the targets that count.

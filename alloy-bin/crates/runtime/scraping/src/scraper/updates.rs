@@ -100,6 +100,7 @@ impl Scraper {
         }
         current.receivers = receivers;
         current.fallback = fallback;
+        let setting = changes.setting;
         let Effect {
             keys,
             affinities,
@@ -127,7 +128,9 @@ impl Scraper {
         if let Some(copies) = &self.copies {
             copies.note_changed(touched.into_keys());
         }
-        if !affinities.is_empty() {
+        if let Some(setting) = setting {
+            self.shard.set_grouping(setting, &affinities);
+        } else if !affinities.is_empty() {
             self.shard.set_affinities(&affinities);
         }
         self.shard.update_keys(keys);
