@@ -306,7 +306,7 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 }
 
 /// True if the disk is full, or the agent's quota is used up.
-pub(crate) fn is_full(error: &io::Error) -> bool {
+fn is_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded

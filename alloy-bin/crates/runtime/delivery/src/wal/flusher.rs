@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use super::endpoint_log::now_ms;
 use alloy_cluster::timeouts::{IDLE_INTERVAL, RETRY_INTERVAL};
 use alloy_ownership::internal::lock;
-use alloy_system::internal::storage_watch::{note_failure, timed};
+use alloy_system::internal::storage_watch::{note_full, timed_by_sync};
 
 /// The name of the log in reports about the volume.
 pub(crate) const WAL: &str = "the WAL";
@@ -131,7 +131,7 @@ impl Flusher {
                 && seen.durable < seen.written
                 && (stop || synced.elapsed() >= self.sync_interval)
             {
-                done = timed(WAL, || log.sync()).map(|watermarks| seen = watermarks);
+                done = timed(log, || log.sync()).map(|watermarks| seen = watermarks);
                 synced = Instant::now();
             }
             let mut may_rest = false;
@@ -145,11 +145,11 @@ impl Flusher {
             self.is_syncing.store(false, Ordering::Relaxed);
             if stop {
                 let done = done.and_then(|()| log.finish());
-                return self.note(done);
+                return self.note(log, done);
             }
             let failed = done.is_err();
             failing = failed.then(|| failing.unwrap_or_else(Instant::now));
-            self.note(done);
+            self.note(log, done);
             if failing.is_some_and(|since| since.elapsed() >= STAGED_PATIENCE) {
                 self.withdraw(log);
             }
@@ -184,10 +184,10 @@ impl Flusher {
     }
 
     /// Remembers that a problem begins or ends, and logs each change once.
-    fn note(&self, done: alloy_wal::Result<()>) {
+    fn note(&self, log: &Log, done: alloy_wal::Result<()>) {
         // Other errors can concern only this log, and end when it can be written again.
         if done.as_ref().is_err_and(alloy_wal::Error::is_full) {
-            note_failure(WAL, &std::io::ErrorKind::StorageFull.into());
+            note_full(WAL, log.options().segment_bytes);
         }
         let now = done.err().map(|error| match &error {
             // The outer error only says that the log has failed; the first error gives the reason.
@@ -216,11 +216,16 @@ impl Flusher {
     }
 }
 
+/// Runs a call of the log under the watch of the volume.
+fn timed<T>(log: &Log, call: impl FnOnce() -> T) -> T {
+    timed_by_sync(WAL, log.file_sync_counter(), call)
+}
+
 /// Writes the staged records.
 fn write(log: &Log) -> alloy_wal::Result<()> {
     let seen = log.watermarks();
     if seen.staged > seen.written {
-        timed(WAL, || log.write()).map(drop)
+        timed(log, || log.write()).map(drop)
     } else {
         Ok(())
     }
@@ -235,17 +240,17 @@ fn write(log: &Log) -> alloy_wal::Result<()> {
 /// The next segment is prepared when the last one is half full. Until then a delivered segment usually
 /// takes its place, and no new file is needed.
 fn tidy(log: &Log, is_well: bool, written_before: Position) -> alloy_wal::Result<()> {
-    timed(WAL, || log.release(now_ms()))?;
+    timed(log, || log.release(now_ms()))?;
     if !is_well {
         // A write can succeed while every sync fails, and a release skips cursors that are unchanged.
-        timed(WAL, || log.save_cursors())?;
+        timed(log, || log.save_cursors())?;
     }
     write(log)?;
     let is_well = is_well || log.watermarks().written > written_before;
     if is_well && log.segment_room() > log.options().segment_bytes / 2 {
         return Ok(());
     }
-    timed(WAL, || log.prepare_with(Fill::Reserve)).or_else(|error| {
+    timed(log, || log.prepare_with(Fill::Reserve)).or_else(|error| {
         if is_well && error.is_full() {
             Ok(())
         } else {
