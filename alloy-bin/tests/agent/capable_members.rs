@@ -155,6 +155,27 @@ async fn a_member_is_ready_when_the_answer_has_reached_its_clustered_components(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn one_bad_file_of_two_does_not_keep_a_member_from_starting() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let targets = Targets::start(1, 1).await.expect("a port");
+    let good = format!(r#"[{{"targets": ["{}"]}}]"#, targets.address());
+    for (name, text) in [("good.json", &*good), ("bad.json", "broken")] {
+        std::fs::write(folder.path().join(name), text).expect("a writable folder");
+    }
+    let files = folder.path().join("*.json");
+    let text = format!(
+        "discovery.file \"a\" {{\nfiles = [{files:?}]\n}}
+        prometheus.scrape \"a\" {{\ntargets = discovery.file.a.targets\n{CLUSTERING}\n}}"
+    );
+    let addresses = free_addresses(1).expect("a free port");
+    let member = start(folder.path(), "member", &text, addresses[0], &addresses);
+    until_async("it is ready", [&member], || member.is_ready()).await;
+    let words = member.last_words(100);
+    assert!(words.contains("cannot read targets"), "{words}");
+    assert!(!words.contains("continues without its targets"), "{words}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "a long drill in real time"]
 async fn the_share_of_a_member_without_the_component_is_scraped_and_reported() {
     let folder = tempfile::tempdir().expect("a temporary folder");

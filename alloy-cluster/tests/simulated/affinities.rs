@@ -111,3 +111,46 @@ fn affinities_count_when_the_last_member_has_them() {
     }
     assert_eq!(split(&network, &affinities), 0);
 }
+
+#[test]
+fn another_setting_counts_with_the_last_member_although_the_keys_keep_changing() {
+    let [old, new] = [affinities(3, |key| key % 40), affinities(4, |key| key / 10)];
+    let mut network = network(3, 3, &old);
+    let names = network.names();
+    // Each member has a key of its own, so no two have the same set.
+    for (name, own) in names.iter().zip(KEYS..) {
+        network.with_handover(name.as_str(), |handover, now| {
+            handover.set_keys(now, (0..KEYS).chain([own]));
+            handover.set_grouping(now, 1, &[]);
+        });
+    }
+    network.run_for(15 * SECOND, |_| {});
+    assert_eq!(split(&network, &old), 0);
+    for (index, name) in names.iter().enumerate() {
+        network.with_handover(name.as_str(), |handover, now| {
+            handover.set_grouping(now, 2, &new);
+        });
+        network.run_for(2 * SECOND, |_| {});
+        assert_eq!(split(&network, &new) == 0, index == 2);
+        // With other groups, the members would leave keys to each other, or act on the same ones.
+        let owners = |name: &NodeName| {
+            let handover = network.handover(name.as_str());
+            Vec::from_iter((0..KEYS).map(|key| handover.status(key).map(|status| status.owner)))
+        };
+        assert!(names.iter().all(|other| owners(other) == owners(name)));
+    }
+}
+
+#[test]
+fn a_member_without_keys_does_not_end_the_groups_of_the_others() {
+    let affinities = affinities(3, |key| key % 40);
+    let mut network = network(3, 3, &affinities);
+    for name in network.names() {
+        network.with_handover(name.as_str(), |handover, now| {
+            handover.set_grouping(now, 1, &[]);
+        });
+    }
+    network.start_with("node-3", |handover, now| handover.set_keys(now, []));
+    network.run_for(15 * SECOND, |_| {});
+    assert_eq!(split(&network, &affinities), 0);
+}

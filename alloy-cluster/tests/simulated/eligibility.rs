@@ -261,6 +261,53 @@ fn a_short_fault_and_a_fault_of_all_members_move_nothing() {
     }
 }
 
+fn shares(network: &Network) -> [usize; 3] {
+    NAMES.map(|name| keys_of(network, name).len())
+}
+
+#[test]
+fn a_fault_that_reaches_all_members_one_after_another_leaves_each_its_share() {
+    for seed in SEEDS {
+        let mut network = cluster(NetworkOptions::healthy(seed));
+        let usual = shares(&network);
+        report(&mut network, &NAMES[..1], 10);
+        report(&mut network, &NAMES[..2], 10);
+        assert_eq!(shares(&network), [0, 0, KEYS as usize]);
+        report(&mut network, &NAMES, 6);
+        assert_eq!(shares(&network), usual);
+        assert_eq!(count_problems(&network, KeyProblemKind::NoOwner), 0);
+        let since = network.started().len();
+        report(&mut network, &NAMES, 60);
+        report(&mut network, &[], 30);
+        assert_eq!(network.started().len(), since);
+        let is_failing = |name| network.handover(name).is_failing();
+        assert!(!NAMES.into_iter().any(is_failing));
+    }
+}
+
+#[test]
+fn the_first_member_that_recovers_from_a_fault_of_all_takes_the_keys() {
+    let mut network = cluster(NetworkOptions::healthy(1));
+    report(&mut network, &NAMES[..1], 10);
+    report(&mut network, &NAMES, 10);
+    report(&mut network, &NAMES[1..], 13);
+    assert_eq!(shares(&network), [KEYS as usize, 0, 0]);
+}
+
+#[test]
+fn short_faults_of_the_last_able_member_give_no_keys_back() {
+    for seed in SEEDS {
+        let mut network = cluster(NetworkOptions::healthy(seed));
+        report(&mut network, &NAMES[..2], 10);
+        let since = network.started().len();
+        for _ in 0..3 {
+            report(&mut network, &NAMES, 2);
+            report(&mut network, &NAMES[..2], 15);
+        }
+        assert_eq!(network.started().len(), since);
+    }
+}
+
 #[test]
 fn a_retired_member_hands_over_exactly_and_takes_no_keys_even_from_members_that_cannot_work() {
     for options in SEEDS.flat_map(|seed| [NetworkOptions::healthy(seed), NetworkOptions::bad(seed)])

@@ -6,9 +6,11 @@
 //! | `starts.rs` | restarts, shared nodes, and unknown progress |
 //! | `losses.rs` | lost disks, and the status |
 //! | `positions.rs` | sources that change, and failures of jobs |
+//! | `failing_jobs.rs` | members whose jobs keep failing |
 //! | `sinks.rs` | results by key, parallel requests, and keys that fail |
 #![allow(clippy::unwrap_used)]
 
+mod failing_jobs;
 mod losses;
 mod positions;
 mod sinks;

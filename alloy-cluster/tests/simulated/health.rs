@@ -1,0 +1,202 @@
+//! Members that cannot deliver or sync: their keys move only while they are better off elsewhere.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use alloy_cluster::delivery::{DeliveryOptions, Directory, Outbox};
+use alloy_cluster::testing::{Network, NetworkOptions};
+use alloy_cluster::{Handover, Key, Outgoing};
+use tempfile::TempDir;
+
+const KEYS: Key = 30;
+const NAMES: [&str; 3] = ["a", "b", "c"];
+const STEP_MS: u64 = 100;
+
+/// Members whose outboxes get one record a second for each of their keys.
+struct World {
+    network: Network,
+    outboxes: Vec<Outbox>,
+    began: Instant,
+    ms: u64,
+    /// Returns true if the request of a member fails.
+    fails: fn(&str, &[Outgoing]) -> bool,
+    /// The time that one sync takes on each member.
+    sync_ms: [u64; 3],
+    /// The time at which the newest delivered record of each key was appended.
+    delivered_ms: BTreeMap<Key, u64>,
+    _folder: TempDir,
+}
+
+impl World {
+    fn new() -> World {
+        let mut network = Network::new(NetworkOptions::healthy(1), KEYS);
+        NAMES.into_iter().for_each(|name| network.start(name));
+        network.run_for(Duration::from_secs(10), |_| {});
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let open = |(name, seed): (&str, u64)| {
+            let options = alloy_wal::Options {
+                segment_bytes: 1 << 20,
+                ..Default::default()
+            };
+            let logs = Directory::new(folder.path().join(name), options);
+            let options = DeliveryOptions::default();
+            Outbox::open(network.now(), name.into(), options, seed, logs).expect("it opens")
+        };
+        let mut world = World {
+            outboxes: NAMES.into_iter().zip(1..).map(open).collect(),
+            began: network.now(),
+            network,
+            ms: 0,
+            fails: |_, _| false,
+            sync_ms: [2000; 3],
+            delivered_ms: BTreeMap::new(),
+            _folder: folder,
+        };
+        world.run(15, |_| {});
+        assert_eq!(world.stale(), 0);
+        world
+    }
+
+    /// Runs for some seconds, and calls `check` after each.
+    fn run(&mut self, seconds: u64, mut check: impl FnMut(&World)) {
+        for _ in 0..seconds {
+            for _ in 0..1000 / STEP_MS {
+                self.network.run_for(Duration::from_millis(STEP_MS), |_| {});
+                self.ms += STEP_MS;
+                (0..NAMES.len()).for_each(|index| self.take_turn(index));
+            }
+            check(self);
+        }
+    }
+
+    fn take_turn(&mut self, index: usize) {
+        let (name, now) = (NAMES[index], self.began + Duration::from_millis(self.ms));
+        let wall_ms = 1_700_000_000_000 + self.ms;
+        let keys = self.keys_of(name);
+        let outbox = &mut self.outboxes[index];
+        let dispatcher = outbox.dispatcher_mut();
+        dispatcher.set_view(now, self.network.view(name).clone());
+        dispatcher.set_contact(now, &self.network.swim(name).lease(), true);
+        dispatcher.set_wall_clock(now, wall_ms);
+        // The members work at different moments of each second.
+        if self.ms % 1000 == 3 * STEP_MS * index as u64 {
+            for key in keys {
+                let record = self.ms.to_le_bytes().to_vec().into();
+                outbox.append(now, key, &[record], None).expect("room");
+            }
+            let report = match outbox.is_failing() {
+                true => Handover::report_failure,
+                false => Handover::report_success,
+            };
+            self.network.with_handover(name, report);
+        }
+        if self.ms.is_multiple_of(self.sync_ms[index]) {
+            outbox.syncer().sync(wall_ms).expect("the disk works");
+        }
+        outbox.advance(now);
+        while let Some(request) = outbox.poll_request(now) {
+            let is_taken = !(self.fails)(name, &request.records);
+            for record in request.records.iter().filter(|_| is_taken) {
+                let appended = record.bytes[..].try_into().expect("a time");
+                self.delivered_ms
+                    .insert(record.key, u64::from_le_bytes(appended));
+            }
+            outbox.handle_answer(now, request.id, is_taken);
+        }
+        while let Some((to, message)) = self.outboxes[index].dispatcher_mut().poll_message() {
+            let to = NAMES.iter().position(|other| *other == to.as_str());
+            let receiver = self.outboxes[to.expect("a member")].dispatcher_mut();
+            receiver.handle_message(now, &name.into(), message);
+        }
+    }
+
+    fn keys_of(&self, name: &str) -> BTreeSet<Key> {
+        let mut actors = self.network.actors();
+        actors.retain(|_, actors| actors.contains(&name.into()));
+        actors.into_keys().collect()
+    }
+
+    fn shares(&self) -> [usize; 3] {
+        NAMES.map(|name| self.keys_of(name).len())
+    }
+
+    /// Returns the number of keys without a record of the last 10 s at the destination.
+    fn stale(&self) -> usize {
+        let is_stale = |key: &Key| self.delivered_ms.get(key).unwrap_or(&0) + 10_000 < self.ms;
+        (0..KEYS).filter(is_stale).count()
+    }
+}
+
+#[test]
+fn a_member_whose_records_fail_gives_up_its_keys_although_empty_requests_pass() {
+    let mut world = World::new();
+    let usual = world.shares();
+    world.fails = |name, records| name == "a" && !records.is_empty();
+    world.run(25, |_| {});
+    assert_eq!((world.shares()[0], world.stale()), (0, 0));
+    world.fails = |_, _| false;
+    world.run(55, |world| assert_eq!(world.stale(), 0));
+    assert_eq!(world.shares(), usual);
+}
+
+#[test]
+fn records_that_always_fail_take_at_most_one_of_three_members_out() {
+    let mut world = World::new();
+    // Every request of a member fails once it has tried a record of the key 0, as if they all shared one queue.
+    world.fails = |name, records| {
+        thread_local!(static STOPPED: std::cell::RefCell<BTreeSet<String>> = Default::default());
+        STOPPED.with_borrow_mut(|stopped| {
+            if records.iter().any(|record| record.key == 0) {
+                stopped.insert(name.to_owned());
+            }
+            stopped.contains(name) && !records.is_empty()
+        })
+    };
+    let mut most_out = 0;
+    world.run(60, |world| {
+        let out = world.shares().into_iter().filter(|share| *share == 0);
+        most_out = out.count().max(most_out);
+    });
+    assert_eq!(most_out, 1);
+    assert!(world.stale() < KEYS as usize);
+}
+
+#[test]
+fn two_of_three_members_give_up_their_keys_if_even_empty_requests_fail() {
+    let mut world = World::new();
+    world.fails = |name, _| name == "a";
+    world.run(25, |_| {});
+    world.fails = |name, _| name != "c";
+    world.run(60, |_| {});
+    assert_eq!((world.shares(), world.stale()), ([0, 0, KEYS as usize], 0));
+}
+
+#[test]
+fn an_outage_that_reaches_the_members_one_after_another_leaves_each_its_share() {
+    let mut world = World::new();
+    let usual = world.shares();
+    world.fails = |name, _| name == "a";
+    world.run(25, |_| {});
+    world.fails = |name, _| name != "c";
+    world.run(60, |_| {});
+    world.fails = |_, _| true;
+    world.run(35, |_| {});
+    world.run(60, |world| assert_eq!(world.shares(), usual));
+    world.fails = |_, _| false;
+    world.run(30, |world| assert_eq!(world.shares(), usual));
+    assert_eq!(world.stale(), 0);
+}
+
+#[test]
+fn slow_syncs_move_nothing_and_a_sync_that_hangs_moves_all_keys() {
+    let mut world = World::new();
+    let usual = world.shares();
+    world.sync_ms = [6000, 4000, 2000];
+    world.run(40, |world| {
+        assert!(world.outboxes.iter().all(|outbox| !outbox.is_failing()));
+        assert_eq!(world.shares(), usual);
+    });
+    world.sync_ms[1] = u64::MAX;
+    world.run(15, |_| {});
+    assert_eq!(world.shares()[1], 0);
+}
