@@ -310,6 +310,11 @@
 - name: pods that stop together cannot hand over
   values: { controller: { type: deployment, updateStrategy: { type: Recreate } } }
   warns: [use RollingUpdate]
+- name: pods without volumes forget a refusal
+  values:
+    alloy: { stagedRollout: true, clustering: { enabled: true } }
+    controller: { type: statefulset, replicas: 3 }
+  warns: [replacing all pods at once]
 - name: the hook has the agent's place, account and labels, and fits into a quota
   values:
     alloy: { resources: { requests: { memory: 1Gi }, limits: { memory: 1Gi, cpu: 10m } } }

@@ -112,7 +112,7 @@ runAsNonRoot without runAsUser works only if the platform assigns a user, becaus
 alloy.stagedRollout without alloy.clustering.enabled lets all pods try a new configuration at the same time, each for itself.
 {{- end }}
 {{- if and $alloy.stagedRollout (not (include "alloy.storage" . | fromYaml).lasts) }}
-alloy.stagedRollout keeps the last good configuration on an emptyDir, so after a refusal, a pod that is replaced stays unready, or runs the refused ConfigMap if no other pod is left: use controller.volumeClaimTemplates.
+alloy.stagedRollout keeps the last good configuration on an emptyDir, so after a refusal, a pod that is replaced stays unready, and replacing all pods at once makes them run the refused ConfigMap: use controller.volumeClaimTemplates.
 {{- end }}
 {{- if and $alloy.clustering.handover (ne $controller.type "deployment") (not $alloy.clustering.enabled) }}
 alloy.clustering.handover has no effect in a {{ include "alloy.kind" . }}: set alloy.clustering.enabled.

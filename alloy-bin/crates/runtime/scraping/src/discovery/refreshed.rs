@@ -261,3 +261,43 @@ impl Results {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use alloy_component::{Removal, ownership};
+
+    use super::*;
+
+    /// Checks the health after a first look in which these places are good or bad.
+    async fn check(are_good: &[bool], fails_altogether: bool) {
+        let flags = ownership::ClusterFlags::default();
+        let joined = ownership::start(&flags, "host", ([127, 0, 0, 1], 4711).into()).await;
+        let results = Results::new(Context {
+            id: "id".into(),
+            storage: "unused".into(),
+            ownership: joined.unwrap().ownership,
+            exports: Exports::new("id".into(), Arc::default()),
+            health: Health::default(),
+            removal: Removal::default(),
+        });
+        let outcomes = are_good.iter().map(|is_good| match is_good {
+            true => Outcome::Targets(Vec::new()),
+            false => Outcome::Failed("bad".to_owned()),
+        });
+        let places = (0..).map(|index: u32| index.to_string());
+        results.handle_look(places.zip(outcomes).collect(), Duration::from_secs(5));
+        let health = &results.health;
+        assert_eq!(health.trouble().is_some(), are_good.contains(&false));
+        assert_eq!(health.fails_altogether(), fails_altogether, "{are_good:?}");
+        assert_eq!(health.is_discovering(), fails_altogether, "{are_good:?}");
+    }
+
+    #[tokio::test]
+    async fn only_a_look_without_any_good_place_fails_altogether() {
+        check(&[], false).await;
+        check(&[true], false).await;
+        check(&[true, false], false).await;
+        check(&[false], true).await;
+        check(&[false, false], true).await;
+    }
+}
