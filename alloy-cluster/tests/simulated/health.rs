@@ -188,6 +188,17 @@ fn an_outage_that_reaches_the_members_one_after_another_leaves_each_its_share() 
 }
 
 #[test]
+fn gateways_that_fail_one_after_another_leave_each_member_its_share() {
+    let mut world = World::new();
+    let usual = world.shares();
+    world.fails = |name, records| name == "a" && !records.is_empty();
+    world.run(25, |_| {});
+    world.fails = |_, records| !records.is_empty();
+    world.run(35, |_| {});
+    world.run(90, |world| assert_eq!(world.shares(), usual));
+}
+
+#[test]
 fn slow_syncs_move_nothing_and_a_sync_that_hangs_moves_all_keys() {
     let mut world = World::new();
     let usual = world.shares();

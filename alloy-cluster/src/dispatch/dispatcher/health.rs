@@ -62,7 +62,8 @@ pub(super) struct Health {
     on_time_ms: u64,
     answers_on_time: u64,
     unable_since: Option<Instant>,
-    /// The time before the member tries again. It doubles with each relapse.
+    /// The time before the member tries again. It doubles with each relapse, and is zero once a record is on time or an empty
+    /// request fails. Until then, empty requests have passed beside late records, so they say nothing about this member.
     rest: Duration,
     /// The log's number of syncs while a record waits for one, and the time by which the next should have returned.
     sync_due: Option<(u64, Instant)>,
@@ -136,9 +137,13 @@ impl Health {
         self.probe.answered = is_answered.then_some(now);
         if is_answered && self.unable_since.is_none() && self.overdue < ANSWER_TIMEOUT {
             self.probe.answers += 1;
-            self.on_time_ms = now_ms;
+            if self.rest.is_zero() {
+                self.on_time_ms = now_ms;
+            }
         } else if is_answered && self.probe.has_failed {
             self.recover();
+        } else if !is_answered {
+            self.rest = Duration::ZERO;
         }
         self.probe.next = Some(now + HEALTH_INTERVAL);
         self.probe.has_failed = !is_answered && self.unable_since.is_some();
@@ -175,9 +180,10 @@ impl Health {
             // Some member has to own the keys.
             let others = || context.backlogs.present().map(|(_, other)| other);
             let is_needed = others().all(|other| other.has_given_up);
-            // A member that adopts a backlog is late for a moment, but it delivers.
-            let are_all_late = others().all(|other| !other.is_able && !is_on_time(other, now));
-            self.stuck_for = match are_all_late {
+            // A member that adopts a backlog is late, but it delivers. One without records of its own is neither.
+            let is_shared = others().any(|other| !other.is_able && !other.has_given_up)
+                && !others().any(|other| is_on_time(other, now));
+            self.stuck_for = match is_shared {
                 true => self.stuck_for + elapsed,
                 false => Duration::ZERO,
             };
