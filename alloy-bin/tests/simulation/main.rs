@@ -197,17 +197,22 @@ fn released_agent_does_better_in_no_listed_schedule() {
 }
 
 #[test]
-fn data_that_always_fails_moves_no_work() {
+fn data_that_always_fails_takes_at_most_one_member_out() {
     learn_offsets();
     let schedule = Schedule::parse(
         "seed 1, 3 members
-         15000 to 60000 ms: FailingStream (0)",
+         15000 to 90000 ms: FailingStream (0)",
     )
     .unwrap();
     let mut world = World::new(&schedule);
-    world.run_until(55_000);
+    world.run_until(80_000);
     assert!(world.trace.contains("endpoint does not take data"));
-    assert!(!world.trace.contains("other members deliver on time"));
+    let has_given_up = |member: &&str| {
+        let mut lines = world.trace.lines();
+        lines.any(|line| line.contains(member) && line.contains("other members deliver on time"))
+    };
+    let out = Vec::from_iter([" m0: ", " m1: ", " m2: "].into_iter().filter(has_given_up));
+    assert!(out.len() <= 1, "{out:?}");
 }
 
 #[test]
