@@ -5,7 +5,7 @@
 //!                                                 | outcomes (u32) | outcome ...
 //!   since 0.4.0:  | lead (u64 ms) | on time (u64 ms) | delay (u64 ms) | marks (u32) | mark ... | further fields, which are skipped
 //! mark:     | key (u64) | stamp (u64 ms) | slot (u64) | its run: first (u64) | last (u64) | step (u64) | items (u32) |
-//! sender:   | stamp (u64 ms) | flags (1 able, 2 superseded, 4 given up) | successes (u64) | logs (u16) | log ... |
+//! sender:   | stamp (u64 ms) | flags (1 able, 2 superseded, 4 given up, 8 only probing) | successes (u64) | logs (u16) | log ... |
 //! log:      | 0 or 1 | copy (u64) | holder (text) | records (u64) | end (u64) | span (u64 ms) | uncopied (u64 ms) |
 //! outcome:  | copy (u64) | kept for (u64 ms) | delivered (u64) | 0 cancelled, or 1 adopted | end (u64) |
 //! ```
@@ -30,6 +30,7 @@ const HEAD: [u8; 2] = [1, 3];
 const ABLE: u8 = 1;
 const SUPERSEDED: u8 = 2;
 const GIVEN_UP: u8 = 4;
+const ONLY_PROBING: u8 = 8;
 
 /// The sender states of the members in a report, and the outcomes of copies.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -177,7 +178,8 @@ fn put_sender_state(out: &mut BytesMut, now: Instant, sender_state: &SenderState
     out.put_u8(
         u8::from(sender_state.is_able) * ABLE
             + u8::from(sender_state.is_superseded) * SUPERSEDED
-            + u8::from(sender_state.has_given_up) * GIVEN_UP,
+            + u8::from(sender_state.has_given_up) * GIVEN_UP
+            + u8::from(sender_state.is_only_probing) * ONLY_PROBING,
     );
     out.put_u64_le(sender_state.successes);
     out.put_u16_le(sender_state.logs.len() as u16);
@@ -216,6 +218,7 @@ fn take_sender_state(bytes: &mut &[u8], now: Instant) -> Result<SenderState, Cod
         read_at: now,
         is_able: flags & ABLE != 0,
         has_given_up: flags & GIVEN_UP != 0,
+        is_only_probing: flags & ONLY_PROBING != 0,
         successes,
         is_superseded: flags & SUPERSEDED != 0,
         logs,
@@ -254,6 +257,7 @@ mod tests {
             read_at: now,
             is_able: true,
             has_given_up: true,
+            is_only_probing: true,
             successes: 2,
             is_superseded: true,
             pace: None,

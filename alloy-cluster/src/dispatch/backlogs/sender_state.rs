@@ -29,6 +29,8 @@ pub(crate) struct SenderState {
     pub(crate) is_able: bool,
     /// True if the member has given its keys away for that reason.
     pub(crate) has_given_up: bool,
+    /// True if its last request on time was an empty one. Members before 0.6.0 never say so.
+    pub(crate) is_only_probing: bool,
     /// A number that grows when the destination takes a request. Only members without a `pace` read it.
     pub(crate) successes: u64,
     /// True if a later process of the member has reported, so that only the copies are awaited.

@@ -5,7 +5,8 @@
 //! delivers any more. While all jobs of a pipeline fail, it has no records, and the time of these failures counts as that age.
 //!
 //! If only requests with records fail, the cause is either this member's path or the records, which would stop the next member,
-//! too. So the member gives up its work, but only one member or fewer than half of them do that at the same time.
+//! too. So the member gives up its work, but only one member or fewer than half of them do that at the same time, and only
+//! if another member gets records through. That member's empty requests prove no more than this one's.
 
 use std::time::{Duration, Instant};
 
@@ -60,6 +61,8 @@ pub(super) struct Health {
     /// The highest value of `overdue`, which fades.
     delay: Duration,
     on_time_ms: u64,
+    /// True if that time is the one of an empty request.
+    pub(super) is_only_probing: bool,
     answers_on_time: u64,
     unable_since: Option<Instant>,
     /// The time before the member tries again. It doubles with each relapse, and is zero once a record is on time or an empty
@@ -126,6 +129,7 @@ impl Health {
         if overdue < ANSWER_TIMEOUT && self.answers_on_time != self.progress.answers {
             self.answers_on_time = self.progress.answers;
             self.on_time_ms = now_ms;
+            self.is_only_probing = false;
             self.rest = Duration::ZERO;
             self.recover();
         }
@@ -139,6 +143,7 @@ impl Health {
             self.probe.answers += 1;
             if self.rest.is_zero() {
                 self.on_time_ms = now_ms;
+                self.is_only_probing = true;
             }
         } else if is_answered && self.probe.has_failed {
             self.recover();
@@ -213,7 +218,7 @@ impl Health {
                 self.probe(context);
                 let answered = self.probe.answered;
                 let may_be_data = answered.is_some_and(|at| now < at + ANSWER_TIMEOUT);
-                if may_be_data && !may_one_more_give_up(context) {
+                if may_be_data && !(do_records_pass(context) && may_one_more_give_up(context)) {
                     return;
                 }
             }
@@ -230,6 +235,12 @@ impl Health {
         self.unable_since = None;
         self.probe.has_failed = false;
     }
+}
+
+/// Returns true if another member delivers records on time, and not only empty requests.
+fn do_records_pass(context: &Context) -> bool {
+    let mut others = context.backlogs.present().map(|(_, other)| other);
+    others.any(|other| other.is_able && !other.is_only_probing && is_on_time(other, context.now))
 }
 
 /// Returns true if no other member has given up its work, or if most members keep theirs without this one.

@@ -742,6 +742,7 @@ impl Dispatcher {
             read_at: now,
             is_able: self.health.is_able(),
             has_given_up: self.inability().is_some(),
+            is_only_probing: self.health.is_only_probing,
             successes: self.health.successes(),
             is_superseded: false,
             pace: Some(self.health.pace(self.stamps.lead_ms())),
