@@ -18,6 +18,7 @@ pub struct Dns;
 #[async_trait]
 impl Discover for Dns {
     const NAME: &'static str = "discovery.dns";
+    const HAS_SEPARATE_PLACES: bool = true;
     type Arguments = Arguments;
 
     fn interval(arguments: &Arguments) -> Duration {

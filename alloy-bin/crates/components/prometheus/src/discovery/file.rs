@@ -82,6 +82,7 @@ struct Version {
 #[async_trait]
 impl Discover for File {
     const NAME: &'static str = "discovery.file";
+    const HAS_SEPARATE_PLACES: bool = true;
     type Arguments = Arguments;
 
     fn interval(_: &Arguments) -> Duration {

@@ -106,11 +106,11 @@ impl Listing {
         troubles.collect()
     }
 
-    /// Returns true if there are places, and none of them can be read.
+    /// Returns true if a place cannot be read. The others may be parts of the same server's answer, and as outdated.
     #[doc(hidden)]
     pub fn fails_altogether(&self) -> bool {
         let places = &lock(&self.contents).places;
-        !places.is_empty() && places.values().all(|(_, trouble)| trouble.is_some())
+        places.values().any(|(_, trouble)| trouble.is_some())
     }
 }
 

@@ -29,6 +29,11 @@ pub trait Discover: Default + Send + Sync + 'static {
     /// The name of the component, such as `discovery.dns`.
     const NAME: &'static str;
 
+    /// True if each place is read by itself, as a file is. Otherwise they are parts of one server's answer, and a part that has
+    /// not failed may still be out of date.
+    #[doc(hidden)]
+    const HAS_SEPARATE_PLACES: bool = false;
+
     /// The arguments of the block.
     type Arguments: Decode + Send + Sync + 'static;
 
@@ -102,6 +107,7 @@ struct Results {
     exports: Exports,
     health: Health,
     known: Mutex<BTreeMap<String, PlaceResult>>,
+    has_separate_places: bool,
     metrics: DiscoveryMetrics,
 }
 
@@ -114,7 +120,10 @@ impl<D: Discover> Component for Refreshed<D> {
     fn build(arguments: D::Arguments, context: Context) -> anyhow::Result<Self> {
         let refreshed = Refreshed {
             arguments: watch::Sender::new(Arc::new(arguments)),
-            results: Results::new(context),
+            results: Results {
+                has_separate_places: D::HAS_SEPARATE_PLACES,
+                ..Results::new(context)
+            },
             discover: D::default(),
         };
         let first = refreshed.discover.first_look(&refreshed.arguments.borrow());
@@ -181,6 +190,7 @@ impl Results {
             seconds: Histogram::new(Histogram::SECONDS),
         };
         Results {
+            has_separate_places: false,
             id,
             exports,
             health,
@@ -244,7 +254,7 @@ impl Results {
         let troubles: Vec<String> = troubles.collect();
         if troubles.is_empty() {
             self.health.ok();
-        } else if troubles.len() < known.len() {
+        } else if self.has_separate_places && troubles.len() < known.len() {
             self.health.unhealthy_in_part(troubles.join("; "));
         } else {
             self.health.unhealthy(troubles.join("; "));
@@ -256,7 +266,8 @@ impl Results {
             self.exports.set("targets", targets.into());
         }
         // The other members stand in for the targets of a place that only this one cannot read.
-        if known.is_empty() || known.values().any(|known| known.has_answered) {
+        let answered = known.values().filter(|known| known.has_answered).count();
+        if answered == known.len() || self.has_separate_places && answered > 0 {
             self.health.discovered(interval);
         }
     }
@@ -269,10 +280,10 @@ mod tests {
     use super::*;
 
     /// Checks the health after a first look in which these places are good or bad.
-    async fn check(are_good: &[bool], fails_altogether: bool) {
+    async fn check(has_separate_places: bool, are_good: &[bool], fails_altogether: bool) {
         let flags = ownership::ClusterFlags::default();
         let joined = ownership::start(&flags, "host", ([127, 0, 0, 1], 4711).into()).await;
-        let results = Results::new(Context {
+        let mut results = Results::new(Context {
             id: "id".into(),
             storage: "unused".into(),
             ownership: joined.unwrap().ownership,
@@ -280,6 +291,7 @@ mod tests {
             health: Health::default(),
             removal: Removal::default(),
         });
+        results.has_separate_places = has_separate_places;
         let outcomes = are_good.iter().map(|is_good| match is_good {
             true => Outcome::Targets(Vec::new()),
             false => Outcome::Failed("bad".to_owned()),
@@ -294,10 +306,16 @@ mod tests {
 
     #[tokio::test]
     async fn only_a_look_without_any_good_place_fails_altogether() {
-        check(&[], false).await;
-        check(&[true], false).await;
-        check(&[true, false], false).await;
-        check(&[false], true).await;
-        check(&[false, false], true).await;
+        check(true, &[], false).await;
+        check(true, &[true], false).await;
+        check(true, &[true, false], false).await;
+        check(true, &[false], true).await;
+        check(true, &[false, false], true).await;
+    }
+
+    #[tokio::test]
+    async fn a_server_fails_altogether_with_any_of_its_parts() {
+        check(false, &[true, true], false).await;
+        check(false, &[true, false], true).await;
     }
 }
