@@ -8,7 +8,7 @@
 //! | `sample_times.rs` | keeps these lanes within half an hour of each other |
 //! | `lane.rs` | a queue of records that are sent in order |
 //! | `side_by_side.rs` | sends several requests of a lane that is behind at once |
-//! | `request_limit.rs`, `extra_requests.rs` | the number of these requests for each tenant, and for the endpoint |
+//! | `request_limit.rs`, `rate_limit.rs`, `extra_requests.rs` | the number of these requests for each tenant, and for the endpoint |
 //! | `delivery.rs`, `sent.rs`, `backoff.rs` | delivers a batch; the result of a request; the back-off |
 //! | `search.rs` | sends a request in parts, if the endpoint does not take it whole |
 //! | `aside.rs` | sends the data that is set aside |
@@ -42,7 +42,8 @@ pub(crate) mod lane;
 #[cfg(feature = "otelcol")]
 pub(crate) mod otlp;
 pub(crate) mod pause;
-pub(crate) mod reader;
+pub(crate) mod rate_limit;
+mod reader;
 pub(crate) mod request;
 mod request_limit;
 pub(crate) mod request_size;

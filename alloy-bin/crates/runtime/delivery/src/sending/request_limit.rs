@@ -1,19 +1,21 @@
 //! The number of requests that one tenant may have at a time. Each lane may always have one. Beyond that, the limit is
-//! the lower of two numbers: the requests that the tenant needs, and twice those that the endpoint takes.
+//! the lowest of three numbers: the requests that the tenant needs, twice those that the endpoint takes, and those that fit
+//! into the endpoint's rate limit, if it has shown one.
 //!
-//! Both are counted for an *unloaded* round trip, which lacks the delay that extra requests cause. So that delay adds no
-//! further ones. A backlog counts only for the *shortest* round trip so far, which also lacks the delay of other senders.
+//! The first two are counted for an *unloaded* round trip, which lacks the delay that extra requests cause. So that delay
+//! adds no further ones. A backlog counts only for the *shortest* round trip so far, which also lacks the delay of other senders.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::rate_limit::{RateLimit, Refusal};
 use alloy_ownership::internal::lock;
 
 /// The multiple of the arriving requests that a tenant needs to keep up, because scrapes come in bursts and answers vary.
 const HEADROOM: f64 = 2.0;
-/// The same for the shortest round trip, before the backlog is added.
+/// The multiple that applies to the shortest round trip, before the backlog is added.
 const HEADROOM_AT_SHORTEST: f64 = 3.0;
 /// The time in which a tenant tries to deliver its backlog, as in Prometheus.
 const CATCH_UP: Duration = Duration::from_secs(20);
@@ -47,11 +49,12 @@ struct State {
     taken_total: u64,
     /// The moving average of the time for a full request. It is zero before the first one.
     round_trip: Duration,
-    /// Its lowest value since it was last measured anew, and of all time.
+    /// The lowest value of that average since it was last measured anew, and the lowest of all time.
     unloaded: Duration,
     shortest: Duration,
     /// The moving average of the requests that the endpoint takes in the unloaded round trip.
     carried: f64,
+    rate_limit: RateLimit,
 }
 
 /// The full requests that arrive, by the stamps of their records. So a backlog has the rate of its own time.
@@ -101,7 +104,11 @@ impl RequestLimit {
         let to_catch_up = HEADROOM_AT_SHORTEST + lag.div_duration_f64(CATCH_UP);
         let needed = to_keep_up.max(to_catch_up * state.arriving(state.shortest));
         let limit = needed.ceil().min((GROWTH * state.carried).round());
-        state.busy_lanes + state.extra < limit as usize
+        state.running()
+            < state
+                .rate_limit
+                .allowed(state.taken_total)
+                .min(limit as usize)
             && state.round_trip < self.round_trip_max
             && !state.is_unloaded_in_doubt()
     }
@@ -153,6 +160,20 @@ impl RequestLimit {
         lock(&self.state).note_carried(0.0);
     }
 
+    /// Notes that the endpoint has answered 429.
+    pub(super) fn note_too_many(&self, begun: &Begun) {
+        let state = &mut *lock(&self.state);
+        state.note_carried(0.0);
+        let refusal = Refusal {
+            began: begun.at,
+            had_extra: begun.extra_ended < state.extra_total,
+            running: state.running(),
+            taken_total: state.taken_total,
+            round_trip: state.round_trip,
+        };
+        state.rate_limit.note_refusal(&refusal);
+    }
+
     fn place(self: &Arc<Self>, count: fn(&mut State) -> &mut usize) -> Place {
         *count(&mut lock(&self.state)) += 1;
         let limit = self.clone();
@@ -161,6 +182,10 @@ impl RequestLimit {
 }
 
 impl State {
+    fn running(&self) -> usize {
+        self.busy_lanes + self.extra
+    }
+
     /// Returns the requests that arrive in this time.
     fn arriving(&self, time: Duration) -> f64 {
         self.arrivals.per_second() * time.as_secs_f64()

@@ -29,7 +29,7 @@ struct State {
     routes: HashMap<RouteName, Route>,
     /// The time at which the last request of any route began that was taken.
     taken: Option<Instant>,
-    /// The same for a request with which a route began to fail.
+    /// The time at which the last request began with which a route began to fail.
     newly_failed: Option<Instant>,
 }
 

@@ -20,6 +20,15 @@ struct Store {
     running: AtomicUsize,
     most: AtomicUsize,
     failed: AtomicUsize,
+    taken: AtomicUsize,
+    status: Status,
+}
+
+/// The answer to a request that is not taken.
+#[derive(Clone, Copy, PartialEq)]
+enum Status {
+    Unavailable,
+    TooManyRequests,
 }
 
 #[derive(Debug)]
@@ -28,10 +37,21 @@ struct Outcome {
     lag_s: u64,
     most_at_a_time: usize,
     failed: usize,
+    taken: usize,
 }
 
 /// Runs senders that each get `rate` requests a second, and begin with a backlog of `backlog_s`.
 async fn run(
+    senders: usize,
+    rate: f64,
+    backlog_s: u64,
+    answer: impl FnMut(Duration) -> (Duration, bool) + Send + 'static,
+) -> Outcome {
+    run_with(Status::Unavailable, senders, rate, backlog_s, answer).await
+}
+
+async fn run_with(
+    status: Status,
     senders: usize,
     rate: f64,
     backlog_s: u64,
@@ -43,6 +63,8 @@ async fn run(
         running: 0.into(),
         most: 0.into(),
         failed: 0.into(),
+        taken: 0.into(),
+        status,
     });
     let backlog = Duration::from_secs(backlog_s);
     let lanes = JoinSet::from_iter((0..senders).map(|_| lane(store.clone(), rate, backlog)));
@@ -50,6 +72,7 @@ async fn run(
         lag_s: lanes.join_all().await.into_iter().max().unwrap().as_secs(),
         most_at_a_time: store.most.load(Relaxed),
         failed: store.failed.load(Relaxed),
+        taken: store.taken.load(Relaxed),
     }
 }
 
@@ -82,7 +105,7 @@ async fn lane(store: Arc<Store>, rate: f64, backlog: Duration) -> Duration {
             continue;
         };
         let is_chance = std::mem::replace(&mut was_taken, is_taken) && !is_taken;
-        if is_chance && is_well && !extra.is_empty() {
+        if is_chance && store.status == Status::Unavailable && is_well && !extra.is_empty() {
             tasks.spawn(request(store.clone(), limit.clone()));
             continue;
         }
@@ -101,10 +124,14 @@ async fn request(store: Arc<Store>, limit: Arc<RequestLimit>) -> bool {
     tokio::time::sleep(time).await;
     store.running.fetch_sub(1, Relaxed);
     if is_taken {
+        store.taken.fetch_add(1, Relaxed);
         limit.note_taken(&begun, 1.0);
     } else {
         store.failed.fetch_add(1, Relaxed);
-        limit.note_failed();
+        match store.status {
+            Status::Unavailable => limit.note_failed(),
+            Status::TooManyRequests => limit.note_too_many(&begun),
+        }
     }
     is_taken
 }
@@ -115,6 +142,55 @@ fn serial(per_second: u32) -> impl FnMut(Duration) -> (Duration, bool) {
     move |now| {
         free = free.max(now) + Duration::from_secs(1) / per_second;
         (free - now + Duration::from_millis(30), true)
+    }
+}
+
+/// Returns a store that is 300 ms away, and has a token bucket.
+fn limited(per_second: f64, burst: f64) -> impl FnMut(Duration) -> (Duration, bool) {
+    let (mut tokens, mut filled) = (burst, Duration::ZERO);
+    move |now| {
+        let elapsed = now - std::mem::replace(&mut filled, now);
+        tokens = burst.min(tokens + per_second * elapsed.as_secs_f64());
+        let is_taken = tokens >= 1.0;
+        tokens -= f64::from(is_taken);
+        (2 * FAR, is_taken)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rate_limit_refuses_few_requests_and_is_used() {
+    for (per_second, burst) in [(6.0, 6.0), (6.0, 120.0), (20.0, 20.0), (100.0, 100.0)] {
+        let store = limited(per_second, burst);
+        let outcome = run_with(Status::TooManyRequests, 1, 2.5 * per_second, 0, store).await;
+        let is_used = outcome.taken as f64 > 0.6 * per_second * RUN.as_secs_f64();
+        assert!(
+            is_used && 50 * outcome.failed < outcome.taken,
+            "{per_second}, {burst}: {outcome:?}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sender_that_fits_into_a_rate_limit_catches_up() {
+    for per_second in [20.0, 100.0] {
+        let store = limited(per_second, per_second);
+        let outcome = run_with(Status::TooManyRequests, 1, 0.7 * per_second, 30, store).await;
+        assert!(outcome.lag_s < 3, "{per_second}: {outcome:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_429_now_and_then_is_no_rate_limit() {
+    for (percent, rate) in [(1, 16.0), (1, 40.0), (2, 16.0), (2, 40.0)] {
+        let mut random = Random::new(1);
+        let store = move |_| (2 * FAR, random.below(100) >= percent);
+        let outcome = run_with(Status::TooManyRequests, 1, rate, 0, store).await;
+        assert!(outcome.lag_s < 10, "{percent} % of {rate}: {outcome:?}");
+    }
+    for ms in [300, 3000] {
+        let store = move |now: Duration| (2 * FAR, (now.as_millis() + 15_000) % 30_000 > ms);
+        let outcome = run_with(Status::TooManyRequests, 1, 16.0, 0, store).await;
+        assert!(outcome.lag_s < 3, "{ms} ms in 30 s: {outcome:?}");
     }
 }
 

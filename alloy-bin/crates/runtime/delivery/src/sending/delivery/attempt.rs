@@ -171,11 +171,15 @@ impl Delivery {
                 let share = self.share(batch.iter().map(|pending| &pending.piece));
                 lane.limit.note_taken(&begun, share);
             }
-            Posted::Later { .. }
+            Posted::Later {
+                obstacle: Obstacle::TooManyRequests,
+                ..
+            }
             | Posted::Never {
                 reason: Rejection::TooManyRequests,
                 ..
-            } => lane.limit.note_failed(),
+            } => lane.limit.note_too_many(&begun),
+            Posted::Later { .. } => lane.limit.note_failed(),
             _ => {}
         }
         metrics.request_seconds.observe(began.elapsed());

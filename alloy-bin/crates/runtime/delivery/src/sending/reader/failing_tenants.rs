@@ -10,7 +10,7 @@ use crate::wal::record;
 
 /// The records behind the oldest one from which it is in the way. The last quarter of the window is the time for the move.
 const RECORDS_MAX: u64 = WINDOW / 4 * 3;
-/// The same for an adopted log, in records that the endpoint's own log has got since. Other members hold newer records
+/// The limit for an adopted log, in records that the endpoint's own log has got since. Other members hold newer records
 /// for it, and may get more than this one.
 const RECORDS_SINCE_ADOPTION_MAX: u64 = WINDOW / 2;
 /// The part of its limit that a log may keep on the disk. The data that is set aside takes up to half of it.

@@ -1,0 +1,78 @@
+//! Finds an endpoint's rate limit from its answers of 429. Refusals that recur beside extra requests show a limit, which is
+//! the rate at which the endpoint has taken requests between them. A single refusal, or a short time of them, shows none.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// Refusals recur if there is one for this number of taken requests, apart from those of one round trip.
+const TAKEN_PER_REFUSAL: usize = 16;
+/// The rounds of refusals in a row that show a limit for the first time. Two can be chance.
+const ROUNDS_MIN: usize = 3;
+/// The number of taken requests after which a limit is tried with one more request at a time.
+const TAKEN_PER_TRY: u64 = 200;
+/// The share of the limit that is used. The rest lets the endpoint's allowance for bursts recover.
+const USED_SHARE: f64 = 0.95;
+
+/// The knowledge about the rate limit of one tenant.
+#[derive(Default)]
+pub(super) struct RateLimit {
+    last: Option<Round>,
+    /// The requests at a time that fit into the limit, and the total of taken requests when that was found.
+    fitting: Option<(usize, u64)>,
+}
+
+/// A request that has got 429, and the state of its tenant at the answer.
+pub(super) struct Refusal {
+    pub(super) began: Instant,
+    pub(super) had_extra: bool,
+    pub(super) running: usize,
+    pub(super) taken_total: u64,
+    pub(super) round_trip: Duration,
+}
+
+/// The refusals of requests that were under way together, and of their retries.
+struct Round {
+    at: Instant,
+    taken_total: u64,
+    refusals: usize,
+    /// The number of rounds that have recurred, including this one and the first.
+    in_a_row: usize,
+}
+
+impl RateLimit {
+    /// Returns the most requests at a time.
+    pub(super) fn allowed(&self, taken_total: u64) -> usize {
+        self.fitting.map_or(usize::MAX, |(fitting, since)| {
+            fitting + ((taken_total - since) / TAKEN_PER_TRY) as usize
+        })
+    }
+
+    pub(super) fn note_refusal(&mut self, refusal: &Refusal) {
+        let mut in_a_row = 1;
+        if let Some(last) = &mut self.last {
+            let taken = (refusal.taken_total - last.taken_total) as usize;
+            if taken > TAKEN_PER_REFUSAL * last.refusals + refusal.running {
+                // A limit refuses nothing that fits into it, and keeps refusing what does not.
+                self.fitting
+                    .take_if(|(fitting, _)| refusal.running <= *fitting || last.in_a_row == 1);
+            } else if refusal.had_extra && refusal.began >= last.at {
+                in_a_row += last.in_a_row;
+                if in_a_row >= ROUNDS_MIN || self.fitting.is_some() {
+                    let round_trips = last.at.elapsed().div_duration_f64(refusal.round_trip);
+                    let fitting = (USED_SHARE * taken as f64 / round_trips) as usize;
+                    self.fitting = Some((fitting.max(1), refusal.taken_total));
+                }
+            } else {
+                last.refusals += 1;
+                return;
+            }
+        }
+        self.last = Some(Round {
+            at: Instant::now(),
+            taken_total: refusal.taken_total,
+            refusals: 1,
+            in_a_row,
+        });
+    }
+}
