@@ -150,7 +150,6 @@ impl Scraper {
         let scrapers = context.ownership.shared::<Scrapers>();
         scrapers.register(&current, &context.removal);
         let shard = context.ownership.shard(&context.id, sharing);
-        shard.set_folder(&context.storage);
         shard.prefer_later_states(slot_ahead_of_clock);
         let known = Arc::downgrade(&current);
         let shown_labels = Arc::new(ShownLabels::default());

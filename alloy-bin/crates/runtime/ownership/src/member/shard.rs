@@ -359,8 +359,7 @@ impl Shard {
     }
 
     /// Makes the keys move while writes in this folder fail. Only the first call counts.
-    #[doc(hidden)]
-    pub fn set_folder(&self, folder: &Path) {
+    pub(crate) fn set_folder(&self, folder: &Path) {
         let _ = self.core.folder.set(folder.to_owned());
     }
 
