@@ -140,6 +140,18 @@ fn a_member_whose_records_fail_gives_up_its_keys_although_empty_requests_pass() 
 }
 
 #[test]
+fn a_member_whose_tenants_are_refused_keeps_its_keys_while_empty_requests_pass() {
+    let mut world = World::new();
+    let usual = world.shares();
+    world.outboxes[0].dispatcher_mut().set_tenants_refused(true);
+    world.fails = |name, records| name == "a" && !records.is_empty();
+    world.run(40, |world| assert_eq!(world.shares(), usual));
+    world.fails = |name, _| name == "a";
+    world.run(15, |_| {});
+    assert_eq!(world.shares()[0], 0);
+}
+
+#[test]
 fn records_that_always_fail_take_at_most_one_of_three_members_out() {
     let mut world = World::new();
     // Every request of a member fails once it has tried a record of the key 0, as if they all shared one queue.

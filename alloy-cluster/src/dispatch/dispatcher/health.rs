@@ -6,7 +6,8 @@
 //!
 //! If only requests with records fail, the cause is either this member's path or the records, which would stop the next member,
 //! too. So the member gives up its work, but only one member or fewer than half of them do that at the same time, and only
-//! if another member gets records through. That member's empty requests prove no more than this one's.
+//! if another member gets records through. That member's empty requests prove no more than this one's. If the answers are about
+//! the records' tenants, the cause is known, and the member keeps its work.
 
 use std::time::{Duration, Instant};
 
@@ -49,6 +50,8 @@ pub struct Progress {
 #[derive(Default)]
 pub(super) struct Health {
     pub(super) progress: Progress,
+    /// True if the destination refuses the tenants of all records that fail.
+    pub(super) are_tenants_refused: bool,
     /// The time for which every job of this member has failed.
     pub(super) jobs_failing_for: Duration,
     /// The time by which the oldest record was overdue at the last look, and the time of that look.
@@ -218,7 +221,8 @@ impl Health {
                 self.probe(context);
                 let answered = self.probe.answered;
                 let may_be_data = answered.is_some_and(|at| now < at + ANSWER_TIMEOUT);
-                if may_be_data && !(do_records_pass(context) && may_one_more_give_up(context)) {
+                let may_be_path = !self.are_tenants_refused && do_records_pass(context);
+                if may_be_data && !(may_be_path && may_one_more_give_up(context)) {
                     return;
                 }
             }

@@ -307,6 +307,12 @@ impl Dispatcher {
         self.context.backlogs.set_delivering(now, is_delivering);
     }
 
+    /// Sets whether the destination refuses the tenants of all records that fail, as it would on any member.
+    #[doc(hidden)]
+    pub fn set_tenants_refused(&mut self, are_refused: bool) {
+        self.health.are_tenants_refused = are_refused;
+    }
+
     /// Returns true if the own log has records that are late.
     pub fn is_behind(&self) -> bool {
         self.logs.get(&LogName::Own).is_some_and(SentLog::is_behind)

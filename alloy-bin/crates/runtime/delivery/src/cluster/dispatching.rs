@@ -97,6 +97,7 @@ impl Dispatching {
     fn advance(&mut self, link: &Link) -> Duration {
         let own = self.logs.own.clone();
         let metrics = own.endpoint_log.metrics();
+        let are_tenants_refused = own.endpoint_status().refuses_only_tenants();
         let progress = Progress {
             answers: metrics.sent_items.load(Ordering::Relaxed)
                 + metrics.rejected_items.load(Ordering::Relaxed),
@@ -108,6 +109,7 @@ impl Dispatching {
         link.call(&mut |dispatcher, now| {
             dispatcher.set_wall_clock(now, now_ms());
             dispatcher.set_progress(now, progress);
+            dispatcher.set_tenants_refused(are_tenants_refused);
             dispatcher.advance(now);
             own.endpoint_log.set_stamp_lead(dispatcher.stamp_lead_ms());
             actions.extend(std::iter::from_fn(|| dispatcher.poll_action()));

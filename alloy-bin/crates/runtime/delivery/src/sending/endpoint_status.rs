@@ -41,6 +41,7 @@ struct Retried {
     tenant: Tenant,
     answer: String,
     may_be_content: bool,
+    is_about_tenant: bool,
 }
 
 /// The entry of a request among those that are retried. It is removed when this is dropped.
@@ -111,6 +112,7 @@ impl EndpointStatus {
                     None => failure.why.clone(),
                 },
                 may_be_content: failure.may_be_content(),
+                is_about_tenant: failure.is_about_tenant(),
             };
             retried.insert(*number, entry);
         });
@@ -143,6 +145,12 @@ impl EndpointStatus {
     /// True if an item may be the reason why a request is retried.
     pub(crate) fn may_be_blocked(&self) -> bool {
         self.0.borrow().blocked().is_some()
+    }
+
+    /// True if requests are retried, and each of them for an answer about its tenant.
+    pub(crate) fn refuses_only_tenants(&self) -> bool {
+        let retried = &self.0.borrow().retried;
+        !retried.is_empty() && retried.values().all(|one| one.is_about_tenant)
     }
 
     /// True if the endpoint did not take the last request.
@@ -273,6 +281,31 @@ mod tests {
             drop(fail(&status, obstacle, "no way"));
             assert_eq!((status.delay(), status.trouble()), (None, None));
         }
+    }
+
+    #[test]
+    fn only_a_limit_or_a_refusal_of_a_named_tenant_is_about_tenants() {
+        let check = |failures: &[(Obstacle, Option<&str>)], expected| {
+            let status = EndpointStatus::default();
+            let mut listings = Vec::new();
+            for (obstacle, tenant) in failures {
+                let failure = Failure {
+                    obstacle: *obstacle,
+                    why: String::new(),
+                    after: None,
+                    route: (tenant.map(Into::into), None),
+                };
+                let mut listing = None;
+                status.list(&mut listing, &failure);
+                listings.push(listing);
+            }
+            assert_eq!(status.refuses_only_tenants(), expected, "{failures:?}");
+        };
+        let limited = (Obstacle::TooManyRequests, Some("a"));
+        check(&[limited, (Obstacle::Credentials, Some("b"))], true);
+        check(&[limited, (Obstacle::Unavailable, Some("b"))], false);
+        check(&[(Obstacle::TooManyRequests, None)], false);
+        check(&[], false);
     }
 
     #[test]

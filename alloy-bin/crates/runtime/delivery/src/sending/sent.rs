@@ -71,6 +71,15 @@ impl Failure {
         self.may_be_size() && !is_about_endpoint && self.after.is_none()
     }
 
+    /// True if the endpoint limits or refuses a tenant that the records name.
+    pub(crate) fn is_about_tenant(&self) -> bool {
+        self.route.0.is_some()
+            && matches!(
+                self.obstacle,
+                Obstacle::TooManyRequests | Obstacle::Credentials
+            )
+    }
+
     /// Turns the failure into the reason for giving up an item.
     pub(crate) fn to_refusal(&self) -> Refused {
         Refused::new(self.why.clone(), Rejection::Other)
