@@ -15,6 +15,10 @@ use crate::wire::{self, MEMBERS_NAME, Report, Step};
 
 /// The real time after which a step counts as endless. A step takes less than a second.
 const STEP_TIMEOUT: Duration = Duration::from_secs(120);
+/// The CPU time after which a process counts as endless, although its steps end. All agents of a seed together take a minute.
+const CPU_SECONDS_MAX: u64 = 180;
+/// The number of steps between two looks at that time.
+const STEPS_PER_LOOK: u64 = 64;
 
 pub(crate) const HTTP_PORT: u16 = 12345;
 
@@ -27,6 +31,7 @@ pub(crate) struct Agent {
     child: Child,
     control: BufReader<UnixStream>,
     log: File,
+    steps: u64,
 }
 
 impl Agent {
@@ -65,11 +70,18 @@ impl Agent {
             child,
             control: BufReader::new(control),
             log: File::open(folder.join("agent.txt")).unwrap(),
+            steps: 0,
         }
     }
 
     /// Lets the process do what is due. Returns `None` if it has ended without a report.
     pub(crate) fn step(&mut self, step: &Step) -> Option<Report> {
+        self.steps += 1;
+        assert!(
+            !self.steps.is_multiple_of(STEPS_PER_LOOK) || self.cpu_seconds() < CPU_SECONDS_MAX,
+            "the run does not end: an agent has taken {CPU_SECONDS_MAX} CPU seconds at {} ms",
+            step.now_ms
+        );
         step.write(self.control.get_ref()).ok()?;
         match Report::read(&mut self.control) {
             Err(error) if error.kind() == ErrorKind::WouldBlock => {
@@ -93,6 +105,14 @@ impl Agent {
     /// Waits for a process that has announced its exit. Returns true if its code is zero.
     pub(crate) fn has_succeeded(&mut self) -> bool {
         self.child.wait().unwrap().success()
+    }
+
+    fn cpu_seconds(&self) -> u64 {
+        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.child.id())).unwrap();
+        // The times in user and in kernel mode are the fields 14 and 15, in hundredths of a second. Field 2 may have spaces.
+        let (_, from_third) = stat.rsplit_once(") ").unwrap();
+        let times = from_third.split(' ').skip(11).take(2);
+        times.map(|text| text.parse::<u64>().unwrap()).sum::<u64>() / 100
     }
 }
 

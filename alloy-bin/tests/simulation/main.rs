@@ -12,6 +12,7 @@
 //! | `evidence.rs`, `observer.rs` | the items of a run, and the work that each fault has hit |
 //! | `costs.rs`, `clocks.rs`, `markers.rs`, `reports.rs`, `ending.rs` | the checks that the library's simulation lacks |
 //! | `ordinary_days.rs`, `ordinary_days.txt` | the runs that have no budget |
+//! | `rare_days.txt` | further runs without a budget, each of which needs one safeguard |
 //! | `partial_outages.rs`, `partial_outages.txt` | the runs that are compared with a total outage |
 //! | `healthy_days.rs`, `healthy_days.txt` | the runs in which `alloy doctor` may never fail |
 //! | `sums.rs`, `sums.txt` | the runs in which sums are compared with their raw series |
@@ -151,6 +152,12 @@ fn an_ordinary_day_costs_nothing() {
 }
 
 #[test]
+#[ignore = "more schedules; .ci/run has it"]
+fn a_rare_day_costs_nothing() {
+    OrdinaryDays.check_list(include_str!("rare_days.txt"));
+}
+
+#[test]
 fn a_partial_outage_loses_no_more_than_a_total_one() {
     PartialOutages::default().check_list(include_str!("partial_outages.txt"));
 }
@@ -183,6 +190,7 @@ fn released_agent_does_better_in_no_listed_schedule() {
     let worse = [
         releases::compare(|| Agents, include_str!("schedules.txt")),
         releases::compare(|| OrdinaryDays, include_str!("ordinary_days.txt")),
+        releases::compare(|| OrdinaryDays, include_str!("rare_days.txt")),
         releases::compare(PartialOutages::default, include_str!("partial_outages.txt")),
         releases::compare(|| sums::Sums, include_str!("sums.txt")),
         releases::compare(

@@ -5,9 +5,11 @@
 //! 3. At the end, which is a minute after the last fault, shares, freshness and the problems are as before.
 //!
 //! In all runs, a new target is scraped by one member, and the store is not crowded. While only the store has faults, it also gets
-//! every scrape.
+//! every scrape. A member that alone cannot deliver gives up its targets.
 
 use std::collections::{BTreeMap, BTreeSet};
+
+use alloy_cluster::Key;
 
 use crate::evidence::{Evidence, Stream};
 use crate::freshness::{self, FRESH_MS, relief_ms};
@@ -16,6 +18,7 @@ use crate::promise::history::{Ms, SLOT_MS, TARGETS};
 use crate::promise::listed::Listed;
 use crate::promise::schedule::{FAULTS_BEGIN, Fault, Kind, Schedule};
 use crate::promise::seeds::Simulation;
+use crate::promise::times::RELIEF_MS;
 use crate::targets::{POD_LIFE_MS, learn_offsets};
 use crate::world::{Host, World};
 
@@ -38,6 +41,8 @@ const MOVING: [Kind; 16] = [
     Kind::Stall,
     Kind::CutOff,
 ];
+/// The faults of a member's way to the store.
+const UNDELIVERED: [Kind; 3] = [Kind::NoEndpoint, Kind::FailingGateway, Kind::SlowSender];
 /// The longest time for which a request may wait at a store with a limited capacity, as that of another client would.
 const WAIT_MS_MAX: Ms = 2000;
 /// The time before the end of a run in which no new warning may appear.
@@ -54,6 +59,7 @@ impl Simulation for Properties {
         let mut verdict = Verdict::default();
         verdict.violations.extend(world.evidence.findings.clone());
         check_shares(&world.evidence, schedule, &mut verdict);
+        check_relief(&world.evidence, schedule, &mut verdict);
         freshness::check(&world, schedule, &mut verdict);
         check_pods(&world.evidence, &mut verdict);
         check_store(&world.evidence, schedule, &mut verdict);
@@ -150,19 +156,41 @@ fn shared_times(schedule: &Schedule, kind: Kind) -> Vec<Ms> {
     (begin..end).step_by(1000).collect()
 }
 
+/// Demands that a member that alone cannot deliver has no targets for a slot. Freshness does not show that, because the others
+/// adopt its backlog again and again.
+fn check_relief(evidence: &Evidence, schedule: &Schedule, verdict: &mut Verdict) {
+    let [hit] = &evidence.runs[&Stream::Samples].hits[..] else {
+        return;
+    };
+    let (fault, due) = (hit.fault, hit.fault.at + RELIEF_MS);
+    if !UNDELIVERED.contains(&fault.kind) || fault.end() < due || schedule.members == 1 {
+        return;
+    }
+    let has_targets = |at| shares(evidence, at).contains_key(&hit.hosts[0]);
+    if (fault.at..=due).step_by(1000).all(has_targets) {
+        let violation = format!("Kept: m{} has targets until {due}", hit.hosts[0]);
+        verdict.violations.push(violation);
+    }
+}
+
 /// Counts the targets of each member in the slot before this time.
 fn shares(evidence: &Evidence, at: Ms) -> Shares {
+    let mut shares = Shares::new();
+    for host in owners(evidence, at).into_values() {
+        *shares.entry(host).or_default() += 1;
+    }
+    shares
+}
+
+/// Returns the member that has scraped each target in the slot before this time.
+fn owners(evidence: &Evidence, at: Ms) -> BTreeMap<Key, Host> {
     let mut owners = BTreeMap::new();
     for scrape in &evidence.scrapes {
         if (at - SLOT_MS - 500..at).contains(&scrape.step.at) {
             owners.insert(scrape.item.key, scrape.host);
         }
     }
-    let mut shares = Shares::new();
-    for host in owners.into_values() {
-        *shares.entry(host).or_default() += 1;
-    }
-    shares
+    owners
 }
 
 /// Demands that each target that comes and goes is scraped, and no slot by two members.
