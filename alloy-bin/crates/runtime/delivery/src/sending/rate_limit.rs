@@ -11,6 +11,9 @@ const TAKEN_PER_REFUSAL: usize = 16;
 const ROUNDS_MIN: usize = 3;
 /// The number of taken requests after which a limit is tried with one more request at a time.
 const TAKEN_PER_TRY: u64 = 200;
+/// The same number after a try that was not refused, for each request that fits. The limit may have ended, and a low one
+/// would otherwise slow the sender down for minutes.
+const TAKEN_PER_FURTHER_TRY: u64 = 32;
 /// The share of the limit that is used. The rest lets the endpoint's allowance for bursts recover.
 const USED_SHARE: f64 = 0.95;
 
@@ -44,7 +47,11 @@ impl RateLimit {
     /// Returns the most requests at a time.
     pub(super) fn allowed(&self, taken_total: u64) -> usize {
         self.fitting.map_or(usize::MAX, |(fitting, since)| {
-            fitting + ((taken_total - since) / TAKEN_PER_TRY) as usize
+            let Some(tried) = (taken_total - since).checked_sub(TAKEN_PER_TRY) else {
+                return fitting;
+            };
+            let per_try = TAKEN_PER_TRY.min(TAKEN_PER_FURTHER_TRY * fitting as u64);
+            fitting + 1 + (tried / per_try) as usize
         })
     }
 

@@ -180,6 +180,16 @@ async fn a_sender_that_fits_into_a_rate_limit_catches_up() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_sender_catches_up_when_a_rate_limit_has_ended() {
+    for per_second in [6.0, 20.0] {
+        let mut limit = limited(per_second, per_second);
+        let store = move |now| (2 * FAR, limit(now).1 || now > RUN / 2);
+        let outcome = run_with(Status::TooManyRequests, 1, 2.5 * per_second, 0, store).await;
+        assert!(outcome.lag_s < 3, "{per_second}: {outcome:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_429_now_and_then_is_no_rate_limit() {
     for (percent, rate) in [(1, 16.0), (1, 40.0), (2, 16.0), (2, 40.0)] {
         let mut random = Random::new(1);
