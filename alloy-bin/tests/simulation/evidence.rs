@@ -9,6 +9,7 @@ use crate::configuration::Workload;
 use crate::promise::history::{Item, Ms, Process, Step};
 use crate::promise::run::Run;
 use crate::promise::schedule::Schedule;
+use crate::servers::RateLimit;
 use crate::store::Sample;
 use crate::world::Host;
 
@@ -51,6 +52,7 @@ pub(crate) struct Evidence {
     pub(crate) parallel_requests: u64,
     /// The longest time for which a request has waited at a store with a limited capacity.
     pub(crate) longest_wait_ms: Ms,
+    pub(crate) rate_limit: RateLimit,
     /// The time and the value of the last sum of each series of deltas.
     sums: BTreeMap<u64, (i64, u64)>,
 }

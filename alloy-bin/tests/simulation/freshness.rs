@@ -18,6 +18,8 @@ use crate::world::{Host, World};
 pub(crate) const FRESH_MS: Ms = SLOT_MS + TAKEOVER_MS;
 /// The time in which a member whose storage does not work gives up its shared work.
 const STORAGE_MS: Ms = 15_000;
+/// The time in which the sender tries whether a rate limit has ended: 200 requests of 300 ms, one after the other.
+const NEXT_TRY_MS: Ms = 60_000;
 
 /// A target or a file, with the times at which its items were stored and those at which they were made.
 struct Source {
@@ -101,6 +103,9 @@ impl Source {
             let is_own_tenant = fault.kind == Kind::FailingTenant && self.key == 0;
             if fault.kind == Kind::Outage || is_own_tenant {
                 excuses.push(fault.at..=fault.end() + RELIEF_MS);
+            }
+            if fault.kind == Kind::RateLimit {
+                excuses.push(fault.at..=fault.end() + NEXT_TRY_MS + RELIEF_MS);
             }
         }
         let hits = &world.evidence.runs[&Stream::Samples].hits;

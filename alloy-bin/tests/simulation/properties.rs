@@ -5,7 +5,7 @@
 //! 3. At the end, which is a minute after the last fault, shares, freshness and the problems are as before.
 //!
 //! In all runs, a new target is scraped by one member, and the store is not crowded. While only the store has faults, it also gets
-//! every scrape. A member that alone cannot deliver gives up its targets.
+//! every scrape. A member that alone cannot deliver gives up its targets. A rate limit is used, and refuses few requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,6 +19,7 @@ use crate::promise::listed::Listed;
 use crate::promise::schedule::{FAULTS_BEGIN, Fault, Kind, Schedule};
 use crate::promise::seeds::Simulation;
 use crate::promise::times::RELIEF_MS;
+use crate::servers::RateLimit;
 use crate::targets::{POD_LIFE_MS, learn_offsets};
 use crate::world::{Host, World};
 
@@ -63,6 +64,7 @@ impl Simulation for Properties {
         freshness::check(&world, schedule, &mut verdict);
         check_pods(&world.evidence, &mut verdict);
         check_store(&world.evidence, schedule, &mut verdict);
+        check_rate_limit(&world.evidence, schedule, &mut verdict);
         world.save_trace(schedule, &verdict);
         verdict
     }
@@ -238,6 +240,30 @@ fn check_store(evidence: &Evidence, schedule: &Schedule, verdict: &mut Verdict) 
         if !may_lose {
             verdict.violations.push(format!("Lost: {item:?}, {life:?}"));
         }
+    }
+}
+
+/// Demands that a store with a rate limit refuses at most one request for ten that it takes, and that 60 % of the limit are used.
+fn check_rate_limit(evidence: &Evidence, schedule: &Schedule, verdict: &mut Verdict) {
+    let [limit] = of_kind(schedule, Kind::RateLimit)[..] else {
+        return;
+    };
+    let RateLimit { taken, refused, .. } = evidence.rate_limit;
+    let allowed = limit.choice * limit.lasts / 1000;
+    verdict
+        .totals
+        .add("requests within the limit", taken, allowed);
+    verdict
+        .totals
+        .add("requests over the limit", refused, taken / 10);
+    if refused > taken / 10 {
+        let violation =
+            format!("OverLimit: the store has refused {refused} requests, and taken {taken}");
+        verdict.violations.push(violation);
+    }
+    if 10 * taken < 6 * allowed {
+        let violation = format!("UnusedLimit: the store has got {taken} of {allowed} requests");
+        verdict.violations.push(violation);
     }
 }
 

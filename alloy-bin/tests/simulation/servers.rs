@@ -23,6 +23,29 @@ pub(crate) struct Visit {
     way_back_ms: Ms,
 }
 
+/// The token bucket of a store, which allows a burst of one second, and the requests that it has taken and refused.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct RateLimit {
+    /// The time at which the bucket is full again.
+    full_at: Ms,
+    pub(crate) taken: u64,
+    pub(crate) refused: u64,
+}
+
+impl RateLimit {
+    /// Returns false if the request exceeds the limit.
+    fn take(&mut self, now: Ms, per_second: u64) -> bool {
+        let full_at = self.full_at.max(now) + 1000 / per_second;
+        if full_at > now + 1000 {
+            self.refused += 1;
+            return false;
+        }
+        self.full_at = full_at;
+        self.taken += 1;
+        true
+    }
+}
+
 impl World {
     pub(crate) fn handle_server_packet(&mut self, (host, by): (Host, Process), packet: Packet) {
         let direction = (packet.from, packet.to);
@@ -129,6 +152,11 @@ impl World {
             || error_percent.is_some_and(|percent| self.random.random_range(0..100) < percent)
         {
             return Some(Answer::text(503, "unavailable"));
+        }
+        if let Some(limit) = self.current(Kind::RateLimit)
+            && !self.evidence.rate_limit.take(self.now, limit.choice)
+        {
+            return Some(Answer::text(429, "request rate limit exceeded"));
         }
         // Snappy makes one byte of an empty message.
         if self.has_fault(visit.host, &[Kind::FailingGateway]) && visit.request.body.len() > 1 {

@@ -140,6 +140,8 @@ pub(crate) enum Kind {
     DistantStore,
     /// The store handles `choice` requests in a second, one after the other.
     LimitedStore,
+    /// The store takes `choice` requests in a second, and answers 429 to further ones.
+    RateLimit,
     /// The store answers 503 to `choice` requests of a hundred.
     RareErrors,
     /// The first target has its own tenant in the whole run. The store answers that tenant with 429 during the fault.
@@ -147,7 +149,7 @@ pub(crate) enum Kind {
 }
 
 /// The kinds that no seed of the library chooses.
-const LISTED_ONLY: [Kind; 22] = [
+const LISTED_ONLY: [Kind; 23] = [
     Kind::FailingStream,
     Kind::Leave,
     Kind::HangingDisk,
@@ -168,6 +170,7 @@ const LISTED_ONLY: [Kind; 22] = [
     Kind::Churn,
     Kind::DistantStore,
     Kind::LimitedStore,
+    Kind::RateLimit,
     Kind::RareErrors,
     Kind::FailingTenant,
 ];
