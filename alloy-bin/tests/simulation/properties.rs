@@ -49,6 +49,9 @@ const WAIT_MS_MAX: Ms = 2000;
 /// The time before the end of a run in which no new warning may appear.
 const CALM_MS: Ms = 30_000;
 
+/// The name of the total that counts the targets that move while the requests of all members are slow.
+pub(crate) const RETURNED: &str = "targets that return from a slow member";
+
 pub(crate) struct Properties;
 
 /// The number of targets that each member has scraped last.
@@ -61,6 +64,7 @@ impl Simulation for Properties {
         verdict.violations.extend(world.evidence.findings.clone());
         check_shares(&world.evidence, schedule, &mut verdict);
         check_relief(&world.evidence, schedule, &mut verdict);
+        count_returned(&world.evidence, schedule, &mut verdict);
         freshness::check(&world, schedule, &mut verdict);
         check_pods(&world.evidence, &mut verdict);
         check_store(&world.evidence, schedule, &mut verdict);
@@ -173,6 +177,20 @@ fn check_relief(evidence: &Evidence, schedule: &Schedule, verdict: &mut Verdict)
         let violation = format!("Kept: m{} has targets until {due}", hit.hosts[0]);
         verdict.violations.push(violation);
     }
+}
+
+/// Counts the targets that change their owners while the requests of all members are slow.
+fn count_returned(evidence: &Evidence, schedule: &Schedule, verdict: &mut Verdict) {
+    let faults = of_kind(schedule, Kind::SlowSender);
+    if faults.len() < schedule.members {
+        return;
+    }
+    let before = owners(evidence, faults[faults.len() - 1].at);
+    let after = owners(evidence, faults.iter().map(Fault::end).min().unwrap());
+    let moved = after
+        .iter()
+        .filter(|(key, host)| before.get(key).is_some_and(|old| old != *host));
+    verdict.totals.add(RETURNED, moved.count() as u64, 0);
 }
 
 /// Counts the targets of each member in the slot before this time.
