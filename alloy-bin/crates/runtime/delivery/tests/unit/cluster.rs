@@ -214,6 +214,41 @@ async fn a_dead_member_delays_only_its_own_lanes_and_is_reported() {
     .await;
 }
 
+/// A record in a lane stops the samples that are 30 minutes ahead of it. One that waits for another member may not do that.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_that_waits_for_another_member_holds_up_no_fresh_data() {
+    const LATER_MS: i64 = 90 * 60_000;
+    let series = Policy::default().with_series();
+    for policy in [series, series.with_tenants()] {
+        let mut world = World::new().await;
+        world.policy = policy;
+        let ([one, two], [crashing, _sending]) = pair(&world, NO_COPIES).await;
+        let (moved, other, not_shared) = (shared_lane(1), shared_lane(2), 3);
+        one.accept_long(moved, 0..5).await;
+        bounded(one.outbox.flush(Duration::ZERO)).await;
+        one.crash(crashing).await;
+        two.accept(moved, 5..10).await;
+        two.holds(5).await;
+        // Records that were accepted together never wait for each other, so the stamps are later, too.
+        let stamp_ms = crate::wal::endpoint_log::now_ms() + 20_000;
+        let fresh = [other, not_shared].map(|lane| (stamp_ms, record("test", lane, LATER_MS)));
+        let log = &two.outbox.endpoint_log;
+        log.accept_stamped(&fresh).await.unwrap();
+        // A request of the dead member may still be on its way. It ends with its connection.
+        world.receiver.down().await;
+        world.receiver.answer(Answer::Accept);
+        world.receiver.up().await.unwrap();
+        world.counts(|counts| counts.samples == 2).await;
+        assert!(arrived(&world.receiver, moved).is_empty());
+
+        two.sees_staying(0).await;
+        let one = member(&world, "one", Some(&two), NO_COPIES).await;
+        let _sending = send(&one.outbox);
+        world.counts(|counts| counts.samples == 12).await;
+        assert_eq!(arrived(&world.receiver, moved), Vec::from_iter(0..10));
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_reports_the_records_that_it_holds_although_they_are_not_late() {
     let world = World::new().await;
