@@ -12,6 +12,8 @@
 #![forbid(unsafe_code)]
 
 pub mod discovery;
+#[cfg(test)]
+mod failing_parts;
 pub mod loki;
 #[doc(hidden)]
 pub mod mimir;
