@@ -12,7 +12,7 @@
 //! | `evidence.rs`, `observer.rs` | the items of a run, and the work that each fault has hit |
 //! | `costs.rs`, `clocks.rs`, `markers.rs`, `reports.rs`, `ending.rs` | the checks that the library's simulation lacks |
 //! | `ordinary_days.rs`, `ordinary_days.txt` | the runs that have no budget |
-//! | `rare_days.txt` | further runs without a budget, each of which needs one safeguard |
+//! | `rare_days.txt`, `rare_faults.txt` | further runs without and with budgets, each of which needs one safeguard |
 //! | `partial_outages.rs`, `partial_outages.txt` | the runs that are compared with a total outage |
 //! | `healthy_days.rs`, `healthy_days.txt` | the runs in which `alloy doctor` may never fail |
 //! | `sums.rs`, `sums.txt` | the runs in which sums are compared with their raw series |
@@ -92,7 +92,7 @@ mod wire;
 use std::hash::Hasher as _;
 
 use evidence::{Evidence, Stream};
-use ordinary_days::OrdinaryDays;
+use ordinary_days::{OrdinaryDays, RareDays};
 use partial_outages::PartialOutages;
 use promise::budgets::Rules;
 use promise::checker::{self, Verdict};
@@ -154,7 +154,13 @@ fn an_ordinary_day_costs_nothing() {
 #[test]
 #[ignore = "more schedules; .ci/run has it"]
 fn a_rare_day_costs_nothing() {
-    OrdinaryDays.check_list(include_str!("rare_days.txt"));
+    RareDays.check_list(include_str!("rare_days.txt"));
+}
+
+#[test]
+#[ignore = "more schedules; .ci/run has it"]
+fn rare_faults_stay_within_their_budgets() {
+    Agents.check_list(include_str!("rare_faults.txt"));
 }
 
 #[test]
@@ -190,7 +196,8 @@ fn released_agent_does_better_in_no_listed_schedule() {
     let worse = [
         releases::compare(|| Agents, include_str!("schedules.txt")),
         releases::compare(|| OrdinaryDays, include_str!("ordinary_days.txt")),
-        releases::compare(|| OrdinaryDays, include_str!("rare_days.txt")),
+        releases::compare(|| RareDays, include_str!("rare_days.txt")),
+        releases::compare(|| Agents, include_str!("rare_faults.txt")),
         releases::compare(PartialOutages::default, include_str!("partial_outages.txt")),
         releases::compare(|| sums::Sums, include_str!("sums.txt")),
         releases::compare(

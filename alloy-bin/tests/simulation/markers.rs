@@ -12,6 +12,9 @@ use crate::promise::schedule::{FAULTS_BEGIN, Kind};
 use crate::promise::times::{LAST_MS, TAKEOVER_MS};
 use crate::targets::{generation, removal};
 
+/// The name of the total that counts the series that have ended without a marker while their target went on.
+pub(crate) const UNMARKED: &str = "series without a marker";
+
 pub(crate) fn check(evidence: &Evidence, verdict: &mut Verdict) {
     let run = &evidence.runs[&Stream::Samples];
     // An endpoint with an out-of-order window would store the refused samples, too.
@@ -93,7 +96,7 @@ fn check_generations(evidence: &Evidence, key: Key, verdict: &mut Verdict) {
         let is_excused = has_lost_scrape || is_disturbed(run, key, last.step.at, next.step.at);
         verdict
             .totals
-            .add("series without a marker", is_lost.into(), is_excused.into());
+            .add(UNMARKED, is_lost.into(), is_excused.into());
         if is_lost && !is_excused {
             verdict.violations.push(format!(
                 "NoMarker: generation {ended} between {last:?} and {next:?}"

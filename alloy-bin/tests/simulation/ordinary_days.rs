@@ -7,6 +7,7 @@ use crate::clients::{error_span, push_time};
 use crate::configuration::DECISION_WAIT_MS;
 use crate::costs::{self, items, pushed};
 use crate::evidence::{Evidence, Stream};
+use crate::markers::UNMARKED;
 use crate::promise::budgets::table::DEATH;
 use crate::promise::budgets::{Budget, Harm, Rules};
 use crate::promise::checker::Verdict;
@@ -32,6 +33,28 @@ impl Simulation for OrdinaryDays {
         check_no_reported_loss(&world.evidence, &mut verdict);
         check_parallel_requests(&world.evidence, schedule, &mut verdict);
         world.save_trace(schedule, &verdict);
+        verdict
+    }
+
+    fn trace(&self, schedule: &Schedule) {
+        Agents.trace(schedule);
+    }
+}
+
+/// Ordinary days on which each series that ends also has its marker, as long as another member has a copy of the series.
+pub(crate) struct RareDays;
+
+impl Simulation for RareDays {
+    fn verdict(&self, schedule: &Schedule) -> Verdict {
+        let mut verdict = OrdinaryDays.verdict(schedule);
+        let mut counts = verdict.totals.counts();
+        let unmarked = counts.find(|(name, _)| *name == UNMARKED);
+        let count = unmarked.map_or(0, |(_, count)| count);
+        drop(counts);
+        if count > 0 && schedule.members > 1 {
+            let violation = format!("NoMarker: {count} series have ended without one");
+            verdict.violations.push(violation);
+        }
         verdict
     }
 
