@@ -71,9 +71,13 @@ fn is_rebound(request: &Request, hosts: &[String]) -> bool {
     let Some(PlainAddress(local)) = request.extensions().get() else {
         return false;
     };
+    // A page cannot set this header, and a browser sends it only to localhost and over TLS. There a proxy's certificate
+    // has proved the name.
+    if header(request, "sec-fetch-site").is_some() {
+        return false;
+    }
     // A page can replace `Accept-Language`, but cannot remove it. Node.js sends it, too, but with `Sec-Fetch-Mode` alone.
-    let is_node =
-        header(request, "sec-fetch-mode").is_some() && header(request, "sec-fetch-site").is_none();
+    let is_node = header(request, "sec-fetch-mode").is_some();
     let may_be_browser = has_language(request) && !is_node || has_browser_name(request);
     if !may_be_browser || !local.ip().to_canonical().is_loopback() {
         return false;
@@ -170,6 +174,20 @@ mod tests {
         for host in ["localhost:8080", "a.LOCALHOST.:12345", "127.0.0.1:12345", "[::1]:12345", "machine:12345"] {
             check(&format!("127.0.0.1 GET {host} /"), "BROWSER", None);
         }
+    }
+
+    #[test]
+    #[rustfmt::skip]
+    fn behind_a_tls_proxy_on_loopback_only_other_sites_are_refused() {
+        let page = "127.0.0.1 GET alloy.monitoring.svc:12345 /";
+        let reload = "127.0.0.1 POST alloy.monitoring.svc:12345 /-/reload";
+        check(page, "BROWSER, sec-fetch-site: none, sec-fetch-mode: navigate", None);
+        check(page, "BROWSER, sec-fetch-site: cross-site, sec-fetch-mode: navigate", None);
+        check(reload, "BROWSER, sec-fetch-site: same-origin, sec-fetch-mode: cors", None);
+        check(page, "BROWSER, sec-fetch-site: cross-site, sec-fetch-mode: cors", Some(OTHER_SITE));
+        check(reload, "BROWSER, sec-fetch-site: same-site, sec-fetch-mode: navigate", Some(OTHER_SITE));
+        // A rebound page can set this header itself.
+        check(page, "BROWSER, x-forwarded-proto: https", Some(OTHER_NAME));
     }
 
     #[test]
