@@ -246,7 +246,7 @@ fn host_and_port(address: &str) -> (&str, &str) {
 
 /// Returns true if the name or address means the same machine everywhere.
 fn is_discernible(host: &str) -> bool {
-    match host.parse::<IpAddr>() {
+    match host.parse::<IpAddr>().map(|address| address.to_canonical()) {
         Ok(address) => !address.is_loopback() && !address.is_unspecified(),
         Err(_) => !host.is_empty() && host != "localhost",
     }

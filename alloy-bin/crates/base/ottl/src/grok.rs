@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 
+use alloy_go_compat::internal::parse_float;
 use alloy_go_compat::regex::go_regex;
 use regex::Regex;
 
@@ -113,7 +114,7 @@ impl Grok {
             let value = match kind {
                 Type::Text => Some(Value::text(text.to_owned())),
                 Type::Int => text.parse().ok().map(Value::Int),
-                Type::Double => text.parse().ok().map(Value::Double),
+                Type::Double => parse_float(text).map(Value::Double),
                 Type::Bool => match text {
                     "1" | "t" | "T" | "true" | "True" | "TRUE" => Some(Value::Bool(true)),
                     "0" | "f" | "F" | "false" | "False" | "FALSE" => Some(Value::Bool(false)),

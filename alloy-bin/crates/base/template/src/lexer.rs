@@ -299,7 +299,7 @@ fn is_letter(c: char) -> bool {
 }
 
 /// Parses a whole number with Go's prefixes `0x`, `0o`, `0b` and `0`.
-pub(crate) fn integer(text: &str) -> Option<i64> {
+fn integer(text: &str) -> Option<i64> {
     let (sign, digits) = match text.strip_prefix('-') {
         Some(digits) => ("-", digits),
         None => ("", text.strip_prefix('+').unwrap_or(text)),

@@ -8,6 +8,7 @@ use crate::processing::Process;
 use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
 use alloy_formats::hex;
 use alloy_formats::telemetry::{OtlpBatch, Signal};
+use alloy_go_compat::internal::parse_float;
 use alloy_go_compat::regex::go_regex;
 use alloy_otlp_core::{AnyValue, Attributes, OtlpEditor, OtlpItem, Scalar, edit_otlp};
 use sha2::{Digest as _, Sha256};
@@ -340,16 +341,7 @@ fn convert(value: &AnyValue<'_>, to: Type) -> Option<AnyValue<'static>> {
         (Type::Int, Scalar::Text(text)) => Scalar::Int(text.parse().ok()?),
         (Type::Int, Scalar::Bool(value)) => Scalar::Int(value.into()),
         (Type::Int, Scalar::Double(value)) => Scalar::Int(value as i64),
-        (Type::Double, Scalar::Text(text)) => {
-            let value: f64 = text.parse().ok()?;
-            // A number that is too large for a double is not converted.
-            let is_too_large =
-                value.is_infinite() && text.contains(|digit: char| digit.is_ascii_digit());
-            if is_too_large {
-                return None;
-            }
-            Scalar::Double(value)
-        }
+        (Type::Double, Scalar::Text(text)) => Scalar::Double(parse_float(text)?),
         (Type::Double, Scalar::Bool(value)) => Scalar::Double(f64::from(u8::from(value))),
         (Type::Double, Scalar::Int(value)) => Scalar::Double(value as f64),
         (Type::Int | Type::Double, Scalar::Other) => return None,

@@ -8,6 +8,7 @@ use crate::processing::Process;
 use crate::sampling::{Randomness, Threshold, TraceState};
 use alloy_config::{Body, ConversionError, FromValue, Value};
 use alloy_formats::telemetry::{OtlpBatch, Page, Signal, write_metrics};
+use alloy_go_compat::internal::parse_float;
 use alloy_otlp_core::{AnyValue, OtlpEditor, OtlpItem, Scalar, edit_otlp};
 
 /// The component `otelcol.processor.probabilistic_sampler`.
@@ -324,7 +325,7 @@ fn wish_of_span(item: &OtlpItem<'_, '_>) -> Option<Threshold> {
     let priority = match item.attributes.get("sampling.priority")?.scalar() {
         Scalar::Int(priority) => priority as f64,
         Scalar::Double(priority) => priority,
-        Scalar::Text(text) => text.parse().ok()?,
+        Scalar::Text(text) => parse_float(text)?,
         Scalar::Bool(_) | Scalar::Other => return None,
     };
     match priority {

@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use alloy_go_compat::internal::{Network, parse_int, parse_ip};
+
 use crate::access::expected;
 use crate::call::{Call, Function, Parameter, Wants, function, may, need};
 use crate::context::Scene;
@@ -144,7 +146,9 @@ pub(super) const ALL: &[Function] = &[
         &[TARGET, need("base", Wants::Int)],
         |call, scene| {
             let (text, base) = (call.text(0, scene)?, call.int(1, scene)?);
-            parse_int(&text, base)
+            u32::try_from(base)
+                .ok()
+                .and_then(|base| parse_int(&text, base))
                 .map(Value::Int)
                 .ok_or_else(|| format!("{text:?} is no whole number").into())
         },
@@ -211,33 +215,6 @@ fn substring<'b>(call: &'b Call, scene: &mut Scene<'_, 'b>) -> Result<'b> {
     ))
 }
 
-/// Reads a whole number. Base 0 is that of a prefix such as `0x`.
-fn parse_int(text: &str, base: i64) -> Option<i64> {
-    let (sign, digits) = match text.strip_prefix('-') {
-        Some(digits) => ("-", digits),
-        None => ("", text.strip_prefix('+').unwrap_or(text)),
-    };
-    if digits.starts_with(['+', '-']) {
-        return None;
-    }
-    if base != 0 {
-        let base = u32::try_from(base)
-            .ok()
-            .filter(|base| (2..=36).contains(base))?;
-        return i64::from_str_radix(&format!("{sign}{digits}"), base).ok();
-    }
-    let lower = digits.to_ascii_lowercase();
-    let prefixes = [("0x", 16), ("0b", 2), ("0o", 8)];
-    let found = prefixes
-        .iter()
-        .find_map(|(prefix, base)| Some((lower.strip_prefix(prefix)?, *base)));
-    let (digits, base) = found.unwrap_or(match lower.strip_prefix('0') {
-        Some(octal) if !octal.is_empty() => (octal, 8),
-        _ => (&lower, 10),
-    });
-    i64::from_str_radix(&format!("{sign}{}", digits.replace('_', "")), base).ok()
-}
-
 /// Checks the last digit of a number by the algorithm of Luhn.
 fn luhn(text: &str) -> Option<bool> {
     let digits: Option<Vec<u32>> = text
@@ -259,34 +236,18 @@ fn luhn(text: &str) -> Option<bool> {
 }
 
 fn is_in_cidr<'b>(call: &'b Call, scene: &mut Scene<'_, 'b>) -> Result<'b> {
-    use std::net::IpAddr;
-    let text = call.text(0, scene)?;
-    let address: IpAddr = text
-        .parse()
-        .map_err(|_| format!("{text:?} is no IP address"))?;
+    let Some(address) = parse_ip(&call.text(0, scene)?) else {
+        return Ok(Value::Bool(false));
+    };
     for network in call.list(1, scene)? {
         let Value::Text(network) = network else {
             return Err(expected("a network as a string", &network));
         };
         let wrong = || format!("{network:?} is no network such as \"10.0.0.0/8\"");
-        let (base, bits) = network.split_once('/').ok_or_else(wrong)?;
-        let (base, bits): (IpAddr, u32) = (
-            base.parse().map_err(|_| wrong())?,
-            bits.parse().map_err(|_| wrong())?,
-        );
-        let is_inside = match (address, base) {
-            (IpAddr::V4(address), IpAddr::V4(base)) if bits <= 32 => {
-                (address.to_bits() ^ base.to_bits()).leading_zeros() >= bits
-            }
-            (IpAddr::V6(address), IpAddr::V6(base)) if bits <= 128 => {
-                (address.to_bits() ^ base.to_bits()).leading_zeros() >= bits
-            }
-            (IpAddr::V4(_), IpAddr::V4(_)) | (IpAddr::V6(_), IpAddr::V6(_)) => {
-                return Err(wrong().into());
-            }
-            _ => false,
-        };
-        if is_inside {
+        if Network::parse(&network)
+            .ok_or_else(wrong)?
+            .contains(address)
+        {
             return Ok(Value::Bool(true));
         }
     }

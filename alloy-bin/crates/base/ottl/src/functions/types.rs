@@ -8,6 +8,7 @@ use crate::problem::Fault;
 use crate::value::Value;
 use alloy_formats::proto::otlp::span;
 use alloy_formats::unhex;
+use alloy_go_compat::internal::parse_float;
 
 type Result<'b> = std::result::Result<Value<'b>, Fault>;
 
@@ -124,7 +125,9 @@ impl Value<'_> {
             Value::Int(value) => *value as f64,
             Value::Double(value) => *value,
             Value::Bool(value) => f64::from(u8::from(*value)),
-            Value::Text(text) => text.parse().map_err(|_| format!("{text:?} is no number"))?,
+            Value::Text(text) => {
+                parse_float(text).ok_or_else(|| format!("{text:?} is no number"))?
+            }
             other => return Err(expected("a number, a string or a bool", other)),
         }))
     }

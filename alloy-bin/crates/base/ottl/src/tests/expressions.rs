@@ -84,6 +84,9 @@ fn functions_have_the_results_of_the_collector() {
         "error: index 3 is out of bounds",
     );
     check(r#"Substring("abcdef", 1, 3)"#, "bcd");
+    check(r#"IsInCIDR("::ffff:10.1.2.3", ["10.0.0.0/8"])"#, "true");
+    check(r#"IsInCIDR("unknown", ["0.0.0.0/0", "::/0"])"#, "false");
+    check(r#"Int(Double("0x1p4"))"#, "16");
     check(
         r#"ConvertCase("HTTPServerName2x", "snake")"#,
         "http_server_name_2_x",

@@ -2,6 +2,7 @@
 
 use super::{Function, MANY, Outcome, check_length, integer, plain, text};
 use crate::Value;
+use alloy_go_compat::internal::{parse_float, parse_int};
 
 pub(super) static FUNCTIONS: &[Function] = &[
     plain("add", 0, MANY, |all| {
@@ -104,7 +105,7 @@ fn to_integer(value: &Value) -> i64 {
             let plain = text
                 .split_once('.')
                 .filter(|(_, rest)| rest.bytes().all(|byte| byte == b'0'));
-            crate::lexer::integer(plain.map_or(text, |(whole, _)| whole)).unwrap_or(0)
+            parse_int(plain.map_or(text, |(whole, _)| whole), 0).unwrap_or(0)
         }
         _ => 0,
     }
@@ -115,7 +116,7 @@ fn to_float(value: &Value) -> f64 {
         Value::Float(number) => *number,
         Value::Integer(number) => *number as f64,
         Value::Bool(value) => f64::from(u8::from(*value)),
-        Value::Text(text) => text.parse().unwrap_or(0.0),
+        Value::Text(text) => parse_float(text).unwrap_or(0.0),
         _ => 0.0,
     }
 }

@@ -8,6 +8,7 @@ use serde_json::Value as Document;
 
 use super::Json;
 use super::line::{Line, Value};
+use alloy_go_compat::internal::parse_ip;
 
 /// A database in memory.
 pub type GeoDatabase = maxminddb::Reader<Vec<u8>>;
@@ -102,7 +103,7 @@ impl GeoIp {
         let address = line
             .extracted
             .text(&self.source)
-            .and_then(|text| text.trim().parse().ok());
+            .and_then(|text| parse_ip(text.trim()));
         let Some(record) = address.and_then(|address| self.record(address)) else {
             return false;
         };

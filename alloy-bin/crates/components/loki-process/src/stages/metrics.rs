@@ -12,6 +12,7 @@ use super::line::{FieldValue, Line, Value};
 use super::searches::Tally;
 use alloy_formats::telemetry::{Labels, Page};
 use alloy_go_compat::duration::parse_signed_duration;
+use alloy_go_compat::internal::parse_float;
 
 /// One `metric` block.
 #[derive(Debug, Clone, PartialEq)]
@@ -142,9 +143,7 @@ fn number(found: FieldValue<'_>) -> Option<f64> {
         FieldValue::Value(Value::Bool(value)) => Some(f64::from(u8::from(*value))),
         other => {
             let text = other.text()?;
-            text.parse()
-                .ok()
-                .or_else(|| Some(parse_signed_duration(&text)? as f64 / 1e9))
+            parse_float(&text).or_else(|| Some(parse_signed_duration(&text)? as f64 / 1e9))
         }
     }
 }
