@@ -1,4 +1,4 @@
-//! Every discovery and polled component that speaks HTTP waits as long as a busy server asks it to.
+//! Every discovery, polled component and reader of logs that speaks HTTP waits as long as a busy server asks it to.
 #![cfg(all(feature = "cloud", feature = "docker", feature = "kubernetes"))]
 
 use std::collections::BTreeMap;
@@ -11,9 +11,9 @@ use axum::response::IntoResponse;
 
 use crate::no_clouds::start_without_clouds;
 
-/// `URL` stands for a server of the component's own, and `; ` ends a line. `remote.*` has to read its first value.
+/// `URL` stands for a server of the component's own, and `; ` ends a line. `remote.*` and `import.*` have to read their first value.
 #[rustfmt::skip]
-const COMPONENTS: [(&str, &str); 12] = [
+const COMPONENTS: [(&str, &str); 17] = [
     ("discovery.consul", r#"server = "URL""#),
     ("discovery.consulagent", r#"server = "URL""#),
     ("discovery.docker", r#"host = "URL""#),
@@ -23,6 +23,11 @@ const COMPONENTS: [(&str, &str); 12] = [
     ("discovery.kubelet", r#"url = "URL"; bearer_token = "a""#),
     ("discovery.kubernetes", r#"api_server = "URL"; role = "node""#),
     ("discovery.nomad", r#"server = "URL""#),
+    ("import.http", r#"url = "URL"; poll_frequency = "2s"; poll_timeout = "1500ms""#),
+    ("loki.source.docker", r#"host = "URL"; targets = [{"__meta_docker_container_id" = "a"}]; forward_to = []"#),
+    ("loki.source.kubernetes", r#"targets = [{"__pod_namespace__" = "a", "__pod_name__" = "a", "__pod_container_name__" = "a"}]; forward_to = []; client {; api_server = "URL"; }"#),
+    ("mimir.rules.kubernetes", r#"address = "URL"; client {; api_server = "URL"; }"#),
+    ("prometheus.scrape", r#"targets = [{"__address__" = "127.0.0.1:1"}]; forward_to = []; scrape_interval = "1s"; scrape_timeout = "1s"; oauth2 {; client_id = "a"; client_secret = "b"; token_url = "URL"; }"#),
     ("remote.http", r#"url = "URL"; poll_frequency = "7s""#),
     ("remote.kubernetes.configmap", r#"name = "a"; namespace = "a"; poll_frequency = "7s"; client {; api_server = "URL"; }"#),
     ("remote.kubernetes.secret", r#"name = "a"; namespace = "a"; poll_frequency = "7s"; client {; api_server = "URL"; }"#),
@@ -114,7 +119,12 @@ async fn serve(name: &str, status: StatusCode, retry_after: &'static str) -> (St
         .expect("a port");
     let url = format!("http://{}", listener.local_addr().expect("an address"));
     let refusals = Refusals::default();
-    let first_value = Arc::new(Mutex::new(name.starts_with("remote.").then_some("{}")));
+    let first_value = match name.split_once('.') {
+        Some(("remote", _)) => Some("{}"),
+        Some(("import", _)) => Some("declare \"a\" { }"),
+        _ => None,
+    };
+    let first_value = Arc::new(Mutex::new(first_value));
     let noted = refusals.clone();
     let answer = move |uri: Uri, body: String| async move {
         if let Some(value) = first_value.lock().expect("no panic").take() {

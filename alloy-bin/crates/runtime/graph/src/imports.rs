@@ -21,6 +21,7 @@ use super::modules::{ImportFile, ImportString, ModuleSource};
 use super::node::content;
 use alloy_component::Changes;
 use alloy_http::{HttpClient, PolledUrl};
+use alloy_system::internal::with_asked_pause;
 
 /// The modules that were read, by the ids of their blocks.
 #[derive(Clone, Default)]
@@ -285,9 +286,12 @@ impl Fetcher {
 }
 
 async fn poll(fetcher: Fetcher, every: Duration, mut known: Arc<Texts>, changes: Arc<Changes>) {
+    let mut pause = every;
     loop {
-        tokio::time::sleep(every).await;
-        match fetcher.fetch().await {
+        tokio::time::sleep(pause).await;
+        let (fetched, asked) = with_asked_pause(std::pin::pin!(fetcher.fetch())).await;
+        pause = every.max(asked);
+        match fetched {
             Ok(texts) if texts == *known => {}
             Ok(texts) => {
                 known = Arc::new(texts.clone());

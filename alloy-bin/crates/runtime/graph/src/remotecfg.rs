@@ -27,6 +27,7 @@ use tokio_util::sync::CancellationToken;
 
 use alloy_component::{Component, Context, ExportType, Registration, export};
 use alloy_formats::telemetry::{Collect, Page, metrics, write_metrics};
+use alloy_system::internal::with_asked_pause;
 use alloy_system::storage;
 
 use self::api::{Answer, Api, LoadResult};
@@ -151,7 +152,7 @@ impl RemoteConfiguration {
         let mut may_use_disk = true;
         loop {
             self.metrics.attempts.fetch_add(1, Relaxed);
-            let result = self.ask(api, &mut known).await;
+            let (result, asked) = with_asked_pause(std::pin::pin!(self.ask(api, &mut known))).await;
             match &result {
                 Ok(()) => self.context.health.ok(),
                 Err(error) => {
@@ -164,7 +165,7 @@ impl RemoteConfiguration {
             }
             may_use_disk = false;
             let spread = 1.0 + JITTER * (f64::from(nanoseconds() % 1000) / 500.0 - 1.0);
-            tokio::time::sleep(arguments.poll_frequency.mul_f64(spread)).await;
+            tokio::time::sleep(arguments.poll_frequency.mul_f64(spread).max(asked)).await;
         }
     }
 

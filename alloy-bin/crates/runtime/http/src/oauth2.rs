@@ -19,15 +19,15 @@ use super::failure::{BadCredentials, Failure};
 use super::options::OAuth2Options;
 use super::redirect::{REDIRECTS_MAX, is_same_origin, location, resolve};
 use super::repeat::Repeat;
+use super::retry_after::{self, with_next_try};
 use super::transport::Transport;
 use super::watched::Watched;
+use alloy_system::internal::{note_asked_pause, with_asked_pause};
 
 /// The time before its expiry at which a token is renewed, so that it does not expire in transit.
 const RENEW_BEFORE: Duration = Duration::from_secs(10);
-/// The wait after a failure, during which all requests fail. So a token server in trouble does not
-/// get a request for every target.
-const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// The minimum age of a token that is renewed because a server has refused it, for the same reason.
+/// The minimum age of a token that is renewed because a server has refused it. So the token server does not get a
+/// request for every target.
 const REFUSED_AFTER: Duration = Duration::from_secs(30);
 /// The timeout of a request for a token.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -56,6 +56,7 @@ struct ClientCredentials {
 #[derive(Default)]
 struct State {
     token: Option<Token>,
+    /// The last failure, with the time until which all requests fail with it.
     failed: Option<(Instant, Failure, String)>,
     /// The way in which the server accepts the client's credentials, once one has worked.
     style: Option<Style>,
@@ -107,15 +108,16 @@ impl OAuth2 {
         {
             return Ok(token.value.clone());
         }
-        if let Some((at, failure, error)) = &state.failed
-            && at.elapsed() < RETRY_AFTER
+        if let Some((next_try, failure, error)) = &state.failed
+            && now < *next_try
         {
             return Err(match failure {
                 Failure::Credentials => BadCredentials(error.clone()).into(),
                 _ => anyhow!("{error}"),
             });
         }
-        let fetched = tokio::time::timeout(TIMEOUT, self.fetch(state.style)).await;
+        let (fetched, next_try) =
+            with_next_try(tokio::time::timeout(TIMEOUT, self.fetch(state.style))).await;
         match fetched.unwrap_or_else(|_| Err(anyhow!("no token within {TIMEOUT:?}"))) {
             Ok((token, style)) => {
                 let value = token.value.clone();
@@ -127,7 +129,7 @@ impl OAuth2 {
                 Ok(value)
             }
             Err(error) => {
-                state.failed = Some((Instant::now(), Failure::of(&error), format!("{error:#}")));
+                state.failed = Some((next_try, Failure::of(&error), format!("{error:#}")));
                 Err(error)
             }
         }
@@ -163,9 +165,11 @@ impl ClientCredentials {
             .await;
         let secret = secret.map_err(|error| BadCredentials(format!("{error:#}")))?;
         let first = style.unwrap_or(Style::Header);
-        match self.ask(&secret, first).await {
+        let (answer, pause) = with_asked_pause(std::pin::pin!(self.ask(&secret, first))).await;
+        note_asked_pause(pause);
+        match answer {
             Ok(token) => Ok((token, first)),
-            Err(error) if style.is_some() => Err(error),
+            Err(error) if style.is_some() || !pause.is_zero() => Err(error),
             Err(error) => match self.ask(&secret, Style::Body).await {
                 Ok(token) => Ok((token, Style::Body)),
                 Err(_) => Err(error),
@@ -186,6 +190,7 @@ impl ClientCredentials {
             };
             // An additional token does no harm, so the request may be repeated.
             let response = self.transport.request(Repeat::Harmless, make).await?;
+            retry_after::note(&response);
             let next = location(&response, &Method::POST).and_then(|next| resolve(&url, next).ok());
             match next.filter(|next| is_same_origin(&self.options.token_url, next)) {
                 Some(next) => url = next,

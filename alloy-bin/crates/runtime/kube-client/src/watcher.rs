@@ -400,7 +400,8 @@ impl Backoff {
     }
 
     /// Makes the current pause longer, or starts one.
-    fn extend(&mut self, pause: Duration) {
+    #[doc(hidden)]
+    pub fn extend(&mut self, pause: Duration) {
         let now = Instant::now();
         self.until = Some(self.until.map_or(now, |until| until.max(now)) + pause);
     }

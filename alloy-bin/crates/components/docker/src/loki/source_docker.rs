@@ -22,6 +22,7 @@ use alloy_formats::telemetry::{LogBatch, Page};
 use alloy_http::HttpClientOptions;
 use alloy_ownership::Sharing;
 use alloy_relabel::Rules;
+use alloy_system::internal::with_asked_pause;
 use alloy_tailing::alloy_times;
 
 mod containers;
@@ -304,13 +305,13 @@ struct Listed {
 /// Asks the engine again and again which containers exist. If it does not answer, the followers report it.
 async fn list(engine: Arc<Engine>, existing: mpsc::Sender<Vec<String>>) {
     loop {
-        let listed: Result<Vec<Listed>, _> =
-            engine.get("/containers/json?all=1", LIST_PATIENCE).await;
+        let request = engine.get::<Vec<Listed>>("/containers/json?all=1", LIST_PATIENCE);
+        let (listed, asked) = with_asked_pause(std::pin::pin!(request)).await;
         if let Ok(listed) = listed {
             let ids = listed.into_iter().map(|container| container.id).collect();
             // The receiver exists as long as this task.
             let _ = existing.send(ids).await;
         }
-        tokio::time::sleep(LIST_EVERY).await;
+        tokio::time::sleep(LIST_EVERY.max(asked)).await;
     }
 }

@@ -17,7 +17,7 @@ use alloy_config::{Body, Decode};
 use alloy_formats::telemetry::{Histogram, Page, write_metrics};
 use alloy_kube_client::{Api, Backoff};
 use alloy_ownership::{Keeper, Shard, Sharing, Turn};
-use alloy_system::internal::BoxFuture;
+use alloy_system::internal::{BoxFuture, with_asked_pause};
 
 /// The time during which changes are collected for one round.
 const COLLECT: Duration = Duration::from_secs(1);
@@ -141,11 +141,14 @@ impl Worker {
         let mut backoff = Backoff::default();
         loop {
             backoff.wait().await;
-            match self.compare_and_wait(settings, keeper).await {
+            let round = std::pin::pin!(self.compare_and_wait(settings, keeper));
+            let (result, asked) = with_asked_pause(round).await;
+            match result {
                 Ok(()) => backoff.reset(),
                 Err(error) => {
                     self.report(format!("{error:#}"));
                     backoff.fail();
+                    backoff.extend(asked);
                 }
             }
         }

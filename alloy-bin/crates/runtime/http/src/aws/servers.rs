@@ -202,6 +202,7 @@ impl Servers {
         // Further keys do no harm, so the request may be repeated.
         let response = self.0.request(Repeat::Harmless, make).await;
         let response = response.with_context(|| format!("cannot ask {url} for keys"))?;
+        crate::retry_after::note(&response);
         let status = response.status();
         let answer = read(response, ANSWER_BYTES_MAX).await?;
         ensure!(

@@ -10,6 +10,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::super::options::ConnectionOptions;
+use super::super::retry_after::with_next_try;
 use super::options::AwsOptions;
 use super::servers::Servers;
 use super::signature::sign;
@@ -22,9 +23,7 @@ const NOT_RENEWED: Fault = Fault::warning(
     "Correct the role or the source of the keys before the last ones expire.",
 );
 
-/// The wait after a failure, during which all requests fail: every lane of an endpoint asks.
-const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// The minimum age of keys that are renewed because a server has refused them, for the same reason.
+/// The minimum age of keys that are renewed because a server has refused them: every lane of an endpoint asks.
 const REFUSED_AFTER: Duration = Duration::from_secs(30);
 /// The timeout for finding keys.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -40,6 +39,7 @@ pub(in super::super) struct Signer {
 #[derive(Default)]
 struct State {
     session: Option<(Instant, Arc<Session>)>,
+    /// The last failure, with the time before which no keys are looked for.
     failed: Option<(Instant, String)>,
 }
 
@@ -98,17 +98,16 @@ impl Signer {
         {
             return Ok(session.clone());
         }
-        if let Some((at, error)) = &state.failed
-            && at.elapsed() < RETRY_AFTER
+        if let Some((next_try, error)) = &state.failed
+            && Instant::now() < *next_try
         {
             match &state.session {
                 Some((_, session)) => return Ok(session.clone()),
                 None => bail!("{error}"),
             }
         }
-        let found =
-            tokio::time::timeout(TIMEOUT, find(&self.options, &self.variables, &self.servers))
-                .await;
+        let search = find(&self.options, &self.variables, &self.servers);
+        let (found, next_try) = with_next_try(tokio::time::timeout(TIMEOUT, search)).await;
         match found.unwrap_or_else(|_| Err(anyhow!("no keys within {TIMEOUT:?}"))) {
             Ok(session) => {
                 let session = Arc::new(session);
@@ -119,7 +118,7 @@ impl Signer {
                 Ok(session)
             }
             Err(error) => {
-                state.failed = Some((Instant::now(), format!("{error:#}")));
+                state.failed = Some((next_try, format!("{error:#}")));
                 // Keys are renewed before they expire. If they have expired, the endpoint refuses them.
                 match &state.session {
                     Some((_, session)) => {

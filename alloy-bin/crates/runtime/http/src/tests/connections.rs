@@ -450,3 +450,24 @@ async fn a_token_server_may_want_the_client_in_the_form_and_may_fail() {
     );
     assert_eq!(server.last().header("authorization"), "MAC t");
 }
+
+#[tokio::test]
+async fn a_busy_token_server_gets_its_pause_but_at_most_ten_minutes() {
+    for (status, asked, pause_s) in [(429, "60", 60), (503, "86400", 600)] {
+        let (tokens, server) = (Server::start(None).await, Server::start(None).await);
+        let client = oauth2(&tokens, "");
+        let busy = Response::builder()
+            .status(status)
+            .header("retry-after", asked);
+        tokens.answer(busy.body(Full::default()).unwrap());
+        tokens.json(200, r#"{"access_token": "t"}"#);
+        for skipped_s in [pause_s - 20, 21] {
+            get(&client, &server.http()).await.unwrap_err();
+            assert_eq!(tokens.seen().len(), 1);
+            tokio::time::pause();
+            tokio::time::advance(Duration::from_secs(skipped_s)).await;
+            tokio::time::resume();
+        }
+        assert_eq!(get(&client, &server.http()).await, Ok(StatusCode::OK));
+    }
+}

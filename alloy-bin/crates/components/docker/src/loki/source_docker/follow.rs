@@ -22,6 +22,7 @@ use alloy_component::now_ns;
 use alloy_component::readers::Reader;
 use alloy_docker_client::{Engine, Problem};
 use alloy_http::escape;
+use alloy_system::internal::with_asked_pause;
 
 /// The timeout for the head of an answer, and for the state of a container.
 pub(super) const PATIENCE: Duration = Duration::from_secs(30);
@@ -127,7 +128,7 @@ impl Follower {
         let mut pause = PAUSE.start;
         loop {
             let before = self.position;
-            let end = self.look().await;
+            let (end, asked) = with_asked_pause(std::pin::pin!(self.look())).await;
             if self.position != before {
                 pause = PAUSE.start;
             }
@@ -162,7 +163,7 @@ impl Follower {
             }
             tokio::select! {
                 () = self.reader.stop.cancelled() => break,
-                () = tokio::time::sleep(pause) => {}
+                () = tokio::time::sleep(pause.max(asked)) => {}
             }
             pause = (pause * 2).min(PAUSE.end);
         }

@@ -19,6 +19,7 @@ use alloy_component::readers::Reader;
 use alloy_formats::telemetry::{Labels, Origin};
 use alloy_http::escape;
 use alloy_kube_client::{Api, Backoff, Lines, Problem};
+use alloy_system::internal::with_asked_pause;
 use alloy_system::now_ns;
 
 /// The time to wait for the last lines of a batch that must be identical to the batch of another
@@ -94,7 +95,7 @@ impl Follower {
         loop {
             let begun = Instant::now();
             let before = self.position;
-            let end = self.look().await;
+            let (end, asked) = with_asked_pause(std::pin::pin!(self.look())).await;
             if begun.elapsed() > LONG_STREAM || self.position != before {
                 backoff.reset();
             }
@@ -111,6 +112,7 @@ impl Follower {
                 Err(problem) => self.reader.tell(Some(problem.to_string())).await,
             }
             backoff.fail();
+            backoff.extend(asked);
             let changed = async {
                 match &end {
                     Ok(End::Idle(status)) => {
