@@ -27,6 +27,8 @@ class Mode:
     target: str = "app.log"
     # Late lines go to a deleted file, which a new process or component cannot open.
     deletes_at_once: bool = False
+    # The mode requires that the program has reopened its log before the copy.
+    is_copied: bool = False
 
 
 MODES = [
@@ -42,6 +44,8 @@ MODES = [
     Mode("glob-nocreate", ("nocreate",), target="*.log"),
     Mode("glob-copytruncate", ("copytruncate",), target="app.log*"),
     Mode("glob-addextension", ("copytruncate", "addextension .old"), target="app.log*"),
+    Mode("glob-addextension-log", ("copytruncate", "addextension .log"), target="*.log"),
+    Mode("glob-renamecopy", ("create", "renamecopy"), target="app.log*", is_copied=True),
 ]
 TARGETS = ", ".join(f'{{ "__path__" = "{FOLDER}/{mode.name}/{mode.target}" }}' for mode in MODES)
 ONE = Agent(
@@ -74,7 +78,9 @@ def test() -> None:
     config = configure()
     workers = [Worker(mode, tick) for mode in MODES for tick in REOPEN_TICKS]
     start(ONE)
-    write(workers, written)
+    # Some copies are recognized only if they have 1 KiB.
+    for _ in range(30):
+        write(workers, written)
     received.expect(written)
     for number in range(1, ROUNDS + 1):
         # Nothing is written meanwhile, because `copytruncate` itself loses such lines.
@@ -82,7 +88,7 @@ def test() -> None:
         for tick in range(ROUND_TICKS):
             for worker in workers:
                 is_urgent = number > 1 and tick == 0 and worker.mode.deletes_at_once
-                if tick == worker.reopen_tick or is_urgent:
+                if tick == worker.reopen_tick or is_urgent or tick == 0 and worker.mode.is_copied:
                     worker.reopen()
             if number == 2 and tick == KILL_TICK:
                 ONE.write(ONE.config.replace('"all"', '"renamed"'))

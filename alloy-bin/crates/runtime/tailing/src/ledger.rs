@@ -230,6 +230,16 @@ impl Claims {
         }
     }
 
+    /// Notes that the file is no longer at the path, and is delivered up to this position.
+    pub(super) fn note_end(&self, position: Position) {
+        if let Some(entry) = self.lock().get_mut(&(position.identity.inode, self.stream))
+            && entry.reader == self.path
+            && entry.content.is_some()
+        {
+            self.end_content(entry, End::now(position));
+        }
+    }
+
     fn end_content(&self, entry: &mut Entry, end: End) {
         let position = end.position;
         let listed = entry.content.take();

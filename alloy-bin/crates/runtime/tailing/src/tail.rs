@@ -384,7 +384,7 @@ impl Tail {
                 return Ok(Step::Idle);
             }
             self.say_trouble();
-            let is_superseded = self.is_superseded()?;
+            let is_superseded = self.is_superseded(now)?;
             // The file was truncated or replaced, so the next one is opened.
             let Some(open) = self.state.open() else {
                 continue;
@@ -418,7 +418,8 @@ impl Tail {
         asking: Option<Asking<'_>>,
     ) -> io::Result<Option<Chunk>> {
         // The next file may continue the lines that are put off, so their wait ends only after a look at it.
-        let waits_for_next_file = self.has_put_off() && asking.is_some() && self.is_superseded()?;
+        let waits_for_next_file =
+            self.has_put_off() && asking.is_some() && self.is_superseded(now)?;
         if !waits_for_next_file {
             self.look_at_put_off(now, asking.is_some());
         }

@@ -1,27 +1,32 @@
-//! A copy has the position of its original, so `copytruncate` within a glob doubles nothing.
+//! A copy has the position of its original, so `copytruncate` and `renamecopy` within a glob double nothing.
 //!
 //! Different files may have equal bytes. So a file counts as a copy only if it has a rotated name of the original, and
-//! the original was truncated since the file was written. While the original still has them, the file waits for a
-//! limited time. In any doubt it is read from its beginning.
+//! the original was truncated or deleted since the file was written. While the original still has them, the file waits
+//! for a limited time. In any doubt it is read from its beginning.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use tokio::time::Instant;
 
+use super::opening::leads_to;
 use super::{Open, Tail};
 use crate::content::{Content, Opened};
 use crate::disk::Seen;
 use crate::follower::Follower;
 use crate::originals::{End, Original};
+use crate::rotated::Listing;
 use crate::rotated_name::RotatedName;
 use crate::{Fingerprint, Position};
 
 /// The wait of a copy with a rotated name for the truncation of its original. logrotate syncs the copy in between.
 const TRUNCATION_WAIT: Duration = Duration::from_secs(60);
 
-/// The wait for the last position of an original that was truncated. Its tail may wait for the receivers.
+/// The wait of a quiet original for its copy, during which the lines of the next file wait, too.
+const COPY_WAIT: Duration = Duration::from_secs(30);
+
+/// The wait for the last position of an original that was truncated or deleted. Its tail may wait for the receivers.
 const READER_WAIT: Duration = Duration::from_secs(300);
 
 /// A wait begins again when the copy grows, but lasts at most this many times as long.
@@ -44,12 +49,21 @@ pub(super) struct CopyWait {
     is_over: bool,
 }
 
+/// The way in which a file is named after another one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Naming {
+    /// Hardly any other log has such a name: `app.log.1`, `old/app-20260101.log`.
+    Certain,
+    /// The options `extension` and `addextension` of logrotate give this name, but another log may have it: `app.1.log`.
+    Likely,
+}
+
 /// The relation of a file to one original.
 enum Relation {
     None,
     /// The original still has all bytes of the file.
     Contained,
-    /// The original was truncated, but its last position is not known yet.
+    /// The original has lost its bytes, but its last position is not known yet.
     Unknown,
     /// The file is a copy, whose bytes before this position are delivered.
     Copy(Position),
@@ -57,6 +71,7 @@ enum Relation {
 
 /// The file that may be a copy.
 struct Candidate<'a> {
+    path: &'a Path,
     open: &'a mut Open,
     seen: Seen,
     created_ns: i64,
@@ -67,6 +82,13 @@ impl Tail {
     pub(crate) fn waits_for_original(&self) -> bool {
         let wait = self.state.open().and_then(|open| open.copy_wait.as_ref());
         wait.is_some_and(|wait| !wait.is_over)
+    }
+
+    /// Returns true if `renamecopy` is copying the open file. The tail stays in it meanwhile, so that its end is noticed
+    /// after the copy was written, and has all late lines.
+    pub(super) fn waits_for_copy(&self, now: Instant, inode: u64) -> bool {
+        now.duration_since(self.quiet_since) < COPY_WAIT
+            && leads_to(&while_copied(&self.claims.path), inode)
     }
 
     /// Gives a file of which nothing was offered the position of its original, or lets it wait for that.
@@ -83,9 +105,9 @@ impl Tail {
             return Ok(());
         }
         let path = &*self.claims.path;
-        let is_named_after = |original: &Path| is_rotated_from(path, original);
+        let is_named_after = |original: &Path| Naming::of(path, original).is_some();
         let originals = self.claims.originals(&open.head, is_named_after);
-        let Some(position) = Candidate::new(open, seen, &originals).compare(originals) else {
+        let Some(position) = Candidate::new(path, open, seen, &originals).compare(originals) else {
             return Ok(());
         };
         tracing::info!(path = %path.display(), offset = position.offset, "file is a copy, reading on where its original was");
@@ -106,10 +128,11 @@ impl Tail {
 }
 
 impl<'a> Candidate<'a> {
-    fn new(open: &'a mut Open, seen: Seen, originals: &[Original]) -> Self {
+    fn new(path: &'a Path, open: &'a mut Open, seen: Seen, originals: &[Original]) -> Self {
         // Hardly any file has an original, so the system call is saved.
         let created = originals.first().and_then(|_| open.content.created());
         Candidate {
+            path,
             open,
             seen,
             created_ns: unix_ns(created.unwrap_or(seen.modified)),
@@ -165,7 +188,15 @@ impl<'a> Candidate<'a> {
         // A copy is complete before its original ends.
         let written_ns = self.created_ns.max(unix_ns(self.seen.modified));
         let has_outlived = |end: End| written_ns > end.noticed_ns;
-        original.inode != self.seen.identity.inode && !original.end.is_some_and(has_outlived)
+        let is_certain = Naming::of(self.path, &original.path) == Some(Naming::Certain);
+        original.inode != self.seen.identity.inode
+            && !original.end.is_some_and(has_outlived)
+            && (is_certain || self.is_long_and_later(original))
+    }
+
+    /// Returns true if equal bytes are hardly chance. Only a certain name together with a truncation needs no such proof.
+    fn is_long_and_later(&self, original: &Original) -> bool {
+        self.seen.size >= Fingerprint::BYTES_MAX as u64 && self.is_later_than(original)
     }
 
     /// Returns true if the file was created when the original had its first bytes already.
@@ -174,10 +205,11 @@ impl<'a> Candidate<'a> {
     }
 
     fn relation(&mut self, original: &Original) -> io::Result<Relation> {
-        let mut opened = Opened::open(&original.path, None)?;
-        if opened.seen.identity.inode != original.inode {
-            return Ok(Relation::None);
-        }
+        let mut opened = match Opened::open(&original.path, None) {
+            Ok(opened) if opened.seen.identity.inode == original.inode => opened,
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => return self.relation_to_moved(original),
+        };
         if has_content(&mut opened, original)? {
             if self.is_contained_in(&mut opened)? {
                 return Ok(Relation::Contained);
@@ -196,6 +228,25 @@ impl<'a> Candidate<'a> {
         }
         let Open { content, head, .. } = &mut *self.open;
         let is_copy = content.holds(&self.seen, head, &position)?;
+        Ok(if is_copy {
+            Relation::Copy(position)
+        } else {
+            Relation::None
+        })
+    }
+
+    /// Returns the relation to an original that is no longer at its path.
+    fn relation_to_moved(&mut self, original: &Original) -> io::Result<Relation> {
+        if !self.is_long_and_later(original) {
+            return Ok(Relation::None);
+        }
+        let Some(End { position, .. }) = original.end else {
+            return Ok(Relation::Unknown);
+        };
+        let Open { content, head, .. } = &mut *self.open;
+        let is_copy = position.offset >= Fingerprint::BYTES_MAX as u64
+            && content.holds(&self.seen, head, &position)?
+            && !is_renamed(original);
         Ok(if is_copy {
             Relation::Copy(position)
         } else {
@@ -242,24 +293,49 @@ fn has_content(opened: &mut Opened, original: &Original) -> io::Result<bool> {
     }
 }
 
+/// Returns true if the original may still be in its folder, under another name.
+fn is_renamed(original: &Original) -> bool {
+    let place = [original.path.to_path_buf()];
+    let Ok(files) = Listing::read(&place, original.inode).and_then(|listing| listing.files())
+    else {
+        return true;
+    };
+    let has_it = |path| has_content(&mut Opened::open(path, None)?, original);
+    files
+        .iter()
+        .any(|file| file.inode == original.inode && has_it(&file.path).unwrap_or(true))
+}
+
+/// Returns the name that `renamecopy` gives to a log until it has copied it.
+fn while_copied(path: &Path) -> PathBuf {
+    path.with_added_extension("tmp")
+}
+
 fn unix_ns(time: SystemTime) -> i64 {
     let since = time.duration_since(SystemTime::UNIX_EPOCH);
     i64::try_from(since.unwrap_or_default().as_nanos()).unwrap_or(i64::MAX)
 }
 
-/// Returns true if `path` has a rotated name of `original`, in the same folder or one below it.
-fn is_rotated_from(path: &Path, original: &Path) -> bool {
-    let names = [original, path].map(|one| one.file_name().and_then(|name| name.to_str()));
-    let [Some(of_original), Some(name)] = names else {
-        return false;
-    };
-    let mut folders = path.ancestors().skip(1).take(2);
-    let is_rotated =
-        |name| RotatedName::parse(of_original, name).is_some_and(|name| name.is_certain());
-    // The option `addextension` of logrotate adds a word.
-    let without_extension = name.rsplit_once('.').map_or(name, |(stem, _)| stem);
-    (is_rotated(name) || is_rotated(without_extension))
-        && folders.any(|folder| Some(folder) == original.parent())
+impl Naming {
+    /// Returns `None` unless `path` has a rotated name of `original`, in the same folder or one below it.
+    fn of(path: &Path, original: &Path) -> Option<Self> {
+        let (name, of_original) = (path.file_name()?.to_str()?, original.file_name()?.to_str()?);
+        let mut folders = path.ancestors().skip(1).take(2);
+        if !folders.any(|folder| Some(folder) == original.parent()) {
+            return None;
+        }
+        let is_certain =
+            |name| RotatedName::parse(of_original, name).is_some_and(|name| name.is_certain());
+        // The option `addextension` of logrotate adds a word, or keeps it at the end if the log has it already.
+        let (stem, extension) = name.rsplit_once('.').unwrap_or((name, ""));
+        if is_certain(name) || is_certain(stem) {
+            return Some(Naming::Certain);
+        }
+        let (stem, number) = stem.rsplit_once('.')?;
+        let is_numbered = !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit());
+        (is_numbered && of_original.rsplit_once('.') == Some((stem, extension)))
+            .then_some(Naming::Likely)
+    }
 }
 
 #[cfg(test)]
@@ -269,24 +345,34 @@ mod tests {
     #[test]
     fn a_copy_is_named_after_its_original() {
         let check = |path: &str, original: &str, expected| {
-            let is_rotated = is_rotated_from(Path::new(path), Path::new(original));
-            assert_eq!(is_rotated, expected, "{path} after {original}");
+            let naming = Naming::of(Path::new(path), Path::new(original));
+            assert_eq!(naming, expected, "{path} after {original}");
         };
-        check("/a/app.log.1", "/a/app.log", true);
-        check("/a/old/app-20260101.log", "/a/app.log", true);
-        check("/a/syslog.1", "/a/syslog", true);
-        check("/a/app.log.1.old", "/a/app.log", true);
-        check("/a/app.log-20260101.old", "/a/app.log", true);
-        check("/a/app.1.log", "/a/app.log", false);
-        check("/a/old/app.log", "/a/app.log", false);
-        check("/b/app.log.1", "/a/app.log", false);
-        check("/b/app.log", "/a/app.log", false);
-        check("/a/app-2.log", "/a/app.log", false);
-        check("/a/app.log.bak", "/a/app.log", false);
-        check("/a/app.log", "/a/app.log", false);
-        check("/a/app.log", "/a/app.log.1", false);
-        check("/a/app.log.2", "/a/app.log.1", false);
-        check("/a/job-10.log", "/a/job-1.log", false);
-        check("/a/report-0102.log", "/a/report-0101.log", false);
+        check("/a/app.log.1", "/a/app.log", Some(Naming::Certain));
+        check(
+            "/a/old/app-20260101.log",
+            "/a/app.log",
+            Some(Naming::Certain),
+        );
+        check("/a/syslog.1", "/a/syslog", Some(Naming::Certain));
+        check("/a/app.log.1.old", "/a/app.log", Some(Naming::Certain));
+        check(
+            "/a/app.log-20260101.old",
+            "/a/app.log",
+            Some(Naming::Certain),
+        );
+        check("/a/app.1.log", "/a/app.log", Some(Naming::Likely));
+        check("/a/app.2.log", "/a/app.1.log", None);
+        check("/a/app.x.log", "/a/app.log", None);
+        check("/a/old/app.log", "/a/app.log", None);
+        check("/b/app.log.1", "/a/app.log", None);
+        check("/b/app.log", "/a/app.log", None);
+        check("/a/app-2.log", "/a/app.log", None);
+        check("/a/app.log.bak", "/a/app.log", None);
+        check("/a/app.log", "/a/app.log", None);
+        check("/a/app.log", "/a/app.log.1", None);
+        check("/a/app.log.2", "/a/app.log.1", None);
+        check("/a/job-10.log", "/a/job-1.log", None);
+        check("/a/report-0102.log", "/a/report-0101.log", None);
     }
 }

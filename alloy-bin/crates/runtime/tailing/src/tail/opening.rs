@@ -5,6 +5,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering::Relaxed;
 
+use tokio::time::Instant;
+
 use super::pending::EmptyFiles;
 use super::{Begin, Open, Reading, State, Tail};
 use crate::content::Opened;
@@ -110,7 +112,7 @@ impl Tail {
     }
 
     /// Returns true if there is something to read after the open file.
-    pub(super) fn is_superseded(&mut self) -> io::Result<bool> {
+    pub(super) fn is_superseded(&mut self, now: Instant) -> io::Result<bool> {
         let Some(open) = self.state.open() else {
             return Ok(false);
         };
@@ -122,6 +124,10 @@ impl Tail {
         if seen.is_some_and(|seen| seen.identity == position.identity) {
             return Ok(false);
         }
+        if self.waits_for_copy(now, position.identity.inode) {
+            return Ok(false);
+        }
+        self.claims.note_end(position);
         let Some(seen) = seen else {
             return Ok(false);
         };
@@ -385,6 +391,6 @@ impl Open {
     }
 }
 
-fn leads_to(path: &Path, inode: u64) -> bool {
+pub(super) fn leads_to(path: &Path, inode: u64) -> bool {
     disk::look(path).is_ok_and(|seen| seen.identity.inode == inode)
 }

@@ -303,3 +303,80 @@ async fn a_copy_with_other_labels_is_read() {
     world.truncate();
     world.assert_all(running, &text(0..200).repeat(2)).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn renamecopy_within_a_glob_doubles_nothing() {
+    for copy_s in [0, 5] {
+        let (world, running) = World::with_original(&text(0..200)).await;
+        world.rename("logs/app.log", "logs/app.log.tmp");
+        world.append("logs/app.log", &text(210..220));
+        pass(copy_s).await;
+        world.append("logs/app.log.tmp", &text(200..210));
+        next_tick();
+        world.append("logs/app.log.1", &text(0..150));
+        pass(copy_s).await;
+        next_tick();
+        world.append("logs/app.log.1", &text(150..210));
+        world.remove("logs/app.log.tmp");
+        world.assert_all(running, &text(0..220)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_file_that_is_never_copied_holds_up_the_next_one_for_half_a_minute() {
+    let (world, running) = World::with_original(&text(0..200)).await;
+    world.rename("logs/app.log", "logs/app.log.tmp");
+    world.append("logs/app.log", &text(200..210));
+    pass(35).await;
+    assert_eq!(world.receiver.lines().len(), 210);
+    world.assert_all(running, &text(0..210)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_file_with_a_rotated_name_is_read_unless_its_long_original_is_deleted() {
+    let (world, running) = World::with_original(&text(0..3)).await;
+    world.copy("logs/app.log.1");
+    world.remove("logs/app.log");
+    world.assert_all(running, &text(0..3).repeat(2)).await;
+
+    let (world, running) = World::with_original(&text(0..200)).await;
+    world.copy("logs/app.log.1");
+    world.rename("logs/app.log", "logs/app.old");
+    world.assert_all(running, &text(0..200).repeat(2)).await;
+
+    let (world, running) = World::with_original(&text(0..200)).await;
+    world.remove("logs/app.log");
+    pass(3).await;
+    next_tick();
+    world.append("logs/app.log.1", &text(0..200));
+    world.assert_all(running, &text(0..200).repeat(2)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_number_before_the_extension_marks_only_a_long_and_later_file_as_a_copy() {
+    for (lines, name, times) in [
+        (200, "logs/app.1.log", 1),
+        (3, "logs/app.1.log", 2),
+        (200, "logs/app-1.log", 2),
+    ] {
+        let (world, running) = World::with_original(&text(0..lines)).await;
+        world.copy(name);
+        pass(3).await;
+        world.truncate();
+        let expected = text(0..lines).repeat(times);
+        world.assert_all(running, &expected).await;
+    }
+
+    // Another worker's log has the same banner, and is older than the lines of `app.log`.
+    let world = World::with_glob("logs/*.log");
+    fs::create_dir(world.path("logs")).unwrap();
+    world.append("logs/app.1.log", "");
+    next_tick();
+    world.append("logs/app.log", &text(0..200));
+    let running = world.run();
+    world.receiver.wait_for(200).await;
+    world.append("logs/app.1.log", &text(0..200));
+    pass(3).await;
+    world.truncate();
+    world.assert_all(running, &text(0..200).repeat(2)).await;
+}
