@@ -31,7 +31,7 @@ const UNREADABLE: Fault = Fault::warning(
 /// periodic checks.
 pub async fn watch(graph: &Graph, look_every: Duration, hints: Hints) {
     let hints = match hints {
-        Hints::Kernel => notices(),
+        Hints::Kernel => FolderNotices::new().ok(),
         Hints::None => None,
     };
     loop {
@@ -66,14 +66,6 @@ pub enum Hints {
     Kernel,
     /// No hints, only periodic checks.
     None,
-}
-
-fn notices() -> Option<FolderNotices> {
-    let notices = FolderNotices::new();
-    if let Err(error) = &notices {
-        tracing::warn!(%error, every = ?LOOK_EVERY, "no notices about files; the configuration is looked at now and then");
-    }
-    notices.ok()
 }
 
 /// Returns the hashes of the files' contents. Returns `None` if one of the files cannot be read,

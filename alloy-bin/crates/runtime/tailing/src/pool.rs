@@ -26,6 +26,7 @@ use super::steps::Steps;
 use super::tail::{Begin, CLOSE_AFTER, Reading, SavedLingering, Slot, Tail};
 use super::watches::{Watch, Watches};
 use super::{Journal, Metrics, Position};
+use alloy_component::internal::note_no_instance;
 use alloy_component::{Condition, Fanout, Fault};
 use alloy_formats::telemetry::{Labels, LogBatch};
 use alloy_ownership::Keeper;
@@ -60,8 +61,12 @@ pub(crate) const READERS_MAX: usize = 64;
 /// The maximum time for reading the rest of a file that is no longer a target.
 const FINISH_MAX: Duration = Duration::from_secs(30);
 
-/// The interval at which a watched file is still checked, because the kernel does not report all changes.
-const WATCHED_POLL: Duration = Duration::from_secs(30);
+/// A watched file is still checked, because the kernel does not report that a folder or a link on its path is replaced.
+/// The interval is this time for each file of the pool, which makes 500 checks a second.
+const WATCHED_POLL_EACH: Duration = Duration::from_millis(2);
+
+/// The longest such interval. With it, 10,000 files take 2,000 checks a second.
+const WATCHED_POLL_MAX: Duration = Duration::from_secs(5);
 
 /// The interval at which rotated files that are no longer read are checked for lines.
 const GIVEN_UP_POLL: Duration = Duration::from_secs(5);
@@ -199,7 +204,7 @@ impl Pool {
             shared: Arc::new(shared),
             files: BTreeMap::new(),
             due: BTreeSet::new(),
-            watches: Watches::new().ok(),
+            watches: Watches::new().inspect_err(note_no_instance).ok(),
             ledger: Arc::default(),
             earlier_labels: BTreeMap::new(),
             ready: VecDeque::new(),

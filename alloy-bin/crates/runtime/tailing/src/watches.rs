@@ -1,4 +1,4 @@
-//! Watches on idle files, so that the files need not be checked regularly: the kernel reports when
+//! Watches on idle files, so that many files need not be checked often: the kernel reports when
 //! one changes, once.
 //!
 //! A file that is written to all the time is not watched: each write would cause an event, and
@@ -15,6 +15,8 @@ use std::sync::Arc;
 
 use rustix::fs::inotify::{self, ReadFlags, WatchFlags};
 use tokio::time::{Duration, Instant};
+
+use alloy_component::internal::note_no_watch;
 
 /// File systems that report every change: ext, XFS, Btrfs, F2FS, ZFS, tmpfs. Network file systems
 /// do not, and overlays report only some. Writes through a memory mapping are not reported either.
@@ -64,6 +66,7 @@ impl Setter {
             | WatchFlags::MOVE_SELF
             | WatchFlags::DELETE_SELF;
         inotify::add_watch(&self.0, path, changes | WatchFlags::ONESHOT)
+            .inspect_err(|error| note_no_watch(&(*error).into()))
             .ok()
             .and_then(Watch::new)
     }

@@ -102,13 +102,7 @@ impl Source for File {
 
 impl File {
     fn notices(&self) -> Option<&FolderNotices> {
-        let new = || {
-            let notices = FolderNotices::new();
-            if let Err(error) = &notices {
-                tracing::warn!(%error, "no notices about files; they are read every poll_frequency");
-            }
-            notices.ok()
-        };
+        let new = || FolderNotices::new().ok();
         self.notices.get_or_init(new).as_ref()
     }
 }

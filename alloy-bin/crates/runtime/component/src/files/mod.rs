@@ -14,7 +14,7 @@ mod listing;
 pub(crate) mod matches;
 mod name_glob;
 mod name_index;
-mod notices;
+pub(crate) mod notices;
 mod path_text;
 mod paths;
 

@@ -9,6 +9,20 @@ use rustix::fs::inotify;
 use tokio::net::unix::pipe::Receiver;
 use tokio::time::Instant;
 
+use alloy_system::{Fault, report, set_fault};
+
+const NO_WATCHES: Fault = Fault::warning(
+    "No inotify watches",
+    "the kernel has no inotify watches left, so changes of files are noticed late, and idle files cost more",
+    "Raise the sysctl fs.inotify.max_user_watches on this machine.",
+);
+
+const NO_INSTANCES: Fault = Fault::warning(
+    "No inotify watches",
+    "the kernel gives no inotify instance, so changes of files are noticed late, and idle files cost more",
+    "Raise the sysctl fs.inotify.max_user_instances on this machine, and start the agent again.",
+);
+
 /// The interval at which notifications are read while there are any. Other programs may write to the
 /// same folder all the time, and the files are not checked more often than this.
 const ASK_EVERY: Duration = Duration::from_millis(500);
@@ -24,7 +38,8 @@ impl FolderNotices {
     /// Fails if the system has no more inotify instances.
     pub fn new() -> io::Result<Self> {
         let flags = inotify::CreateFlags::NONBLOCK | inotify::CreateFlags::CLOEXEC;
-        Ok(FolderNotices(inotify::init(flags)?))
+        let inotify = inotify::init(flags).map_err(io::Error::from);
+        Ok(FolderNotices(inotify.inspect_err(note_no_instance)?))
     }
 
     /// Watches the folder of a file, and that of the file to which a symbolic link leads. Watching a
@@ -39,13 +54,15 @@ impl FolderNotices {
             | Flags::DELETE;
         let real = std::fs::canonicalize(file).ok();
         for path in [Some(file.to_owned()), real].into_iter().flatten() {
-            // One of these paths is not a folder or has none. A missing folder is found by a
-            // periodic check.
-            let _ = inotify::add_watch(&self.0, &path, flags);
             let parent = path
                 .parent()
                 .filter(|parent| !parent.as_os_str().is_empty());
-            let _ = inotify::add_watch(&self.0, parent.unwrap_or(Path::new(".")), flags);
+            // The path itself need not be a folder. A missing folder is found by a periodic check.
+            for folder in [path.as_path(), parent.unwrap_or(Path::new("."))] {
+                if let Err(error) = inotify::add_watch(&self.0, folder, flags) {
+                    note_no_watch(&error.into());
+                }
+            }
         }
     }
 
@@ -73,4 +90,17 @@ impl FolderNotices {
             }
         }
     }
+}
+
+/// Lists a problem if a watch has failed because the kernel has none left.
+pub fn note_no_watch(error: &io::Error) {
+    // The kernel says "No space left on device", which would mislead.
+    if error.kind() == io::ErrorKind::StorageFull {
+        report(&NO_WATCHES, "the limit of this user is reached");
+    }
+}
+
+/// Lists the failure to create an inotify instance as a lasting problem.
+pub fn note_no_instance(error: &io::Error) {
+    set_fault(&NO_INSTANCES, Some(error));
 }

@@ -16,6 +16,7 @@ mod target_list;
 
 pub use crate::files::globs::{file_target, file_value};
 pub use crate::files::matches::{Matches, Scope};
+pub use crate::files::notices::{note_no_instance, note_no_watch};
 pub use alloy_config::internal::{Pairs, Texts};
 pub use derived::Derived;
 pub use long_work::long_work;

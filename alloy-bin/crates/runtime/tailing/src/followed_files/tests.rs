@@ -26,6 +26,7 @@ mod crashes;
 mod lingering;
 mod relabelled;
 mod renamed;
+mod swapped;
 mod table;
 mod targets;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use super::{Leaving, Pool, PoolOptions, WATCHED_POLL};
+use super::{Leaving, Pool, PoolOptions, WATCHED_POLL_EACH, WATCHED_POLL_MAX};
 use crate::disk::{self, Seen};
 use crate::watches::{Setter, Watch, Watches};
 
@@ -60,6 +60,8 @@ impl Pool {
         self.sweep = None;
         let now = Instant::now();
         let poll_max = self.shared.options.poll_max;
+        let count = u32::try_from(self.files.len()).unwrap_or(u32::MAX);
+        let watched_poll = (WATCHED_POLL_EACH * count).min(WATCHED_POLL_MAX);
         for Look { key, seen, watch } in looks {
             let file = self.files.get_mut(&key);
             let is_caught_up = match (file.as_ref().and_then(|file| file.tail.as_ref()), seen) {
@@ -75,6 +77,10 @@ impl Pool {
             }
             let Some(file) = file else { continue };
             if !is_caught_up || file.leaving != Leaving::No {
+                // The path may lead to another file than the watched one.
+                if let (Some(watches), Some(watch)) = (&mut self.watches, file.watch.take()) {
+                    watches.remove(watch, key);
+                }
                 // This includes a missing path: the open file may have grown, or a rotated one may be found.
                 self.make_ready(key);
                 continue;
@@ -83,7 +89,7 @@ impl Pool {
             file.watch = file.watch.or(watch.filter(|_| is_watched));
             file.wait = (file.wait * 2).min(poll_max);
             let wait = if file.watch.is_some() {
-                WATCHED_POLL.max(poll_max)
+                watched_poll.max(poll_max)
             } else {
                 file.wait
             };
