@@ -43,7 +43,7 @@ pub(crate) struct Counts {
 pub(crate) struct Report {
     scrapes: Counts,
     lines: Counts,
-    /// Slots that are empty or doubled because their scrape was in the last second of the killed agent.
+    /// The slots among `scrapes` that are empty or doubled because their scrape was in the last second of the killed agent.
     in_last_second: u64,
 }
 
@@ -54,8 +54,8 @@ impl Counts {
         self.doubled += u64::from(copies > 1);
     }
 
-    fn is_clean(self) -> bool {
-        self.due > 0 && self.lost == 0 && self.doubled == 0
+    fn is_clean_but_for(self, excused: u64) -> bool {
+        self.due > 0 && self.lost + self.doubled == excused
     }
 }
 
@@ -73,7 +73,7 @@ impl Report {
     }
 
     pub(crate) fn is_clean(&self) -> bool {
-        self.scrapes.is_clean() && self.lines.is_clean()
+        self.scrapes.is_clean_but_for(self.in_last_second) && self.lines.is_clean_but_for(0)
     }
 
     fn add_target(&mut self, period: Period, target: &Target) {
@@ -91,9 +91,8 @@ impl Report {
                     .any(|at| slot.contains(at) && last_second.contains(at))
             {
                 self.in_last_second += 1;
-            } else {
-                self.scrapes.add(copies);
             }
+            self.scrapes.add(copies);
         }
     }
 }
@@ -133,7 +132,7 @@ mod tests {
     use super::*;
 
     /// The target answers at 1000, 6000, 11000 and 16000, and the kill is at 6500.
-    fn check(stored: &[Millis], lost: u64, doubled: u64) {
+    fn check(stored: &[Millis], lost: u64, doubled: u64, excused: u64) {
         let target = Target {
             answered: vec![1_000, 6_000, 11_000, 16_000],
             stored: stored.to_vec(),
@@ -152,17 +151,17 @@ mod tests {
             (lost, doubled),
             "{stored:?}"
         );
-        assert_eq!(report.is_clean(), lost + doubled == 0);
+        assert_eq!(report.is_clean(), lost + doubled == excused);
     }
 
     #[test]
     fn each_slot_needs_one_sample_except_in_the_last_second_before_the_kill() {
-        check(&[1_000, 6_000, 11_000, 16_000], 0, 0);
-        check(&[1_000, 6_000, 15_600, 16_000], 0, 0);
-        check(&[1_000, 11_000, 16_000], 0, 0);
-        check(&[1_000, 6_000, 9_000, 11_000, 16_000], 0, 0);
-        check(&[1_000, 6_000, 16_000], 1, 0);
-        check(&[1_000, 6_000, 11_000, 12_000, 16_000], 0, 1);
+        check(&[1_000, 6_000, 11_000, 16_000], 0, 0, 0);
+        check(&[1_000, 6_000, 15_600, 16_000], 0, 0, 0);
+        check(&[1_000, 11_000, 16_000], 1, 0, 1);
+        check(&[1_000, 6_000, 9_000, 11_000, 16_000], 0, 1, 1);
+        check(&[1_000, 6_000, 16_000], 1, 0, 0);
+        check(&[1_000, 6_000, 11_000, 12_000, 16_000], 0, 1, 0);
     }
 
     #[test]
