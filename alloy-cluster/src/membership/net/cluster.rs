@@ -494,6 +494,12 @@ impl Cluster {
         problems
     }
 
+    /// Returns the nodes that this node has tried to reach in the last two minutes, and that have refused its packets.
+    #[doc(hidden)]
+    pub fn refused_by(&self) -> Vec<std::net::SocketAddr> {
+        lock(&self.counters.refused_by).clone()
+    }
+
     /// Returns the largest difference between the clocks of other members and this node's, in milliseconds. It is
     /// positive if the other clock is ahead, and 0 as long as no member has told its time.
     pub fn clock_offset_ms(&self) -> i64 {

@@ -1,5 +1,6 @@
 //! Counters that the handle, the driver and the links share.
 
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
@@ -66,6 +67,8 @@ pub(crate) struct Counters {
     /// The newer process that runs under this node's name, once this node has withdrawn.
     pub(crate) namesake: OnceLock<Node>,
     pub(crate) problems: Mutex<Vec<PeerProblem>>,
+    /// The nodes that have refused packets of this node.
+    pub(crate) refused_by: Mutex<Vec<SocketAddr>>,
     /// The largest difference between this node's clock and that of another member, in milliseconds.
     pub(crate) clock_offset_ms: AtomicI64,
 }

@@ -42,6 +42,8 @@ struct Stranger {
     refused: Option<(ProblemKind, Instant)>,
     reported: Option<Instant>,
     noticed: Option<Instant>,
+    /// The time of the last notice from this address. It answers a packet of this node.
+    answered: Option<Instant>,
     /// The versions that the last notice from this address told.
     speaks: Option<Versions>,
 }
@@ -56,6 +58,7 @@ impl Strangers {
             refused: None,
             reported: None,
             noticed: None,
+            answered: None,
             speaks: None,
         };
         self.by_address.entry(address).or_insert(stranger)
@@ -91,6 +94,15 @@ impl Swim {
             .by_address
             .iter()
             .filter_map(problem)
+            .collect()
+    }
+
+    /// Returns the addresses that have refused a packet of this node in the last two minutes.
+    pub(crate) fn refused_by(&self, now: Instant) -> Vec<SocketAddr> {
+        let is_recent = |stranger: &Stranger| stranger.answered.is_some_and(|at| now < at + MEMORY);
+        let all = self.strangers.by_address.iter();
+        all.filter(|(_, stranger)| is_recent(stranger))
+            .map(|(address, _)| *address)
             .collect()
     }
 
@@ -196,6 +208,9 @@ impl Swim {
             _ => false,
         };
         stranger.refused = Some((kind.clone(), now));
+        if is_notice {
+            stranger.answered = Some(now);
+        }
         let is_lasting = !may_end || now >= stranger.since + NOTICE_PATIENCE;
         let is_reported = is_lasting && is_due(now, &mut stranger.reported, REPORT_INTERVAL);
         if !is_notice && is_due(now, &mut stranger.noticed, NOTICE_INTERVAL) {

@@ -379,6 +379,7 @@ impl Driver {
 
     /// Publishes the current problems for [`Cluster::problems`](crate::Cluster::problems).
     pub(super) fn publish_problems(&self) {
+        *lock(&self.counters.refused_by) = self.swim.refused_by(Instant::now());
         let problems = self
             .swim
             .problems(Instant::now())

@@ -190,6 +190,17 @@ impl Ownership {
         problems.into_iter().collect()
     }
 
+    /// Returns true if the problem is only that a node without the key has tried to join. That node is no member, and this
+    /// one has not tried to reach it.
+    #[doc(hidden)]
+    pub fn is_refused_stranger(&self, problem: &Problem) -> bool {
+        let is_sought = self.member().network().is_some_and(|peers| {
+            let mut sought = peers.cluster.refused_by().into_iter();
+            sought.any(|address| address.to_string() == problem.address)
+        });
+        problem.kind == "other_key" && problem.member.is_empty() && !is_sought
+    }
+
     /// Returns the latest changes in the cluster, oldest first.
     pub fn changes(&self) -> Vec<Change> {
         self.member().history().newest()

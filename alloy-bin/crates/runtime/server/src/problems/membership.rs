@@ -42,8 +42,14 @@ pub(super) fn list(ownership: &Ownership, components: &dyn Components) -> Vec<Pr
         }
     }
     for fault in ownership.problems() {
-        let advice = "The entry disappears within a minute after it is corrected.";
-        problems.push(Problem::new(Error, title(fault.kind), fault.detail, advice));
+        problems.push(if ownership.is_refused_stranger(&fault) {
+            let detail = format!("{} has tried to join with another key, or without one", fault.address);
+            let advice = "The cluster is not affected. If that agent should be a member, give it the same keys.";
+            Problem::new(Notice, "Stranger refused", detail, advice)
+        } else {
+            let advice = "The entry disappears within a minute after it is corrected.";
+            Problem::new(Error, title(fault.kind), fault.detail, advice)
+        });
     }
     let drift: Vec<&str> = peers
         .iter()
