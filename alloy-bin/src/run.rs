@@ -139,12 +139,19 @@ async fn serve(mut flags: RunFlags, mut more: MoreFlags) -> anyhow::Result<ExitC
         is_in_memory(&flags.storage).then(|| flags.storage.display()),
     );
     let (mut cluster, shared_port) = cluster_flags(&flags, &more, address);
+    let optional_keys = cluster.keys_file.clone().filter(|_| more.are_keys_optional);
+    if optional_keys.as_deref().is_some_and(is_missing) {
+        // The chart names its file also if `envFrom` has a variable with the user's keys.
+        let own = std::env::var_os("ALLOY_CLUSTER_KEYS_FILE").map(Into::into);
+        cluster.keys_file = own.filter(|own| Some(own) != optional_keys.as_ref());
+    }
     let zone_labels = crate::zones::set_up(&mut cluster, &more).await?;
     let Joined {
         ownership,
         mut member,
         links,
     } = ownership::start(&cluster, &hostname, shared_port).await?;
+    member.set_optional_keys(optional_keys.as_deref(), &flags.storage);
     if let Some(name) = more.installation.as_deref().filter(|name| !name.is_empty()) {
         member.set_installation(name);
     }
@@ -437,6 +444,11 @@ fn cluster_flags(
         cluster.advertise_address = found.map(|address| address.to_string()).unwrap_or_default();
     }
     (cluster, shared)
+}
+
+/// Returns true if there is no such file. Other errors are left to the code that reads it.
+fn is_missing(path: &std::path::Path) -> bool {
+    matches!(path.try_exists(), Ok(false))
 }
 
 /// Passes connections that begin like a stream between members to the cluster.

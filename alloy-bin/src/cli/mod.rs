@@ -267,7 +267,8 @@ fn command() -> clap::Command {
         })
     };
     let as_in_alloy = |command: clap::Command| match command.get_name() {
-        "run" | "fmt" | "convert" => command.mut_args(as_in_go),
+        "run" => command.mut_args(as_in_go).mut_args(run::arrange_help),
+        "fmt" | "convert" => command.mut_args(as_in_go),
         _ => command,
     };
     Cli::command()
@@ -339,6 +340,23 @@ mod tests {
                 assert_eq!(shown(&[first, last]), shown(&[last]));
                 assert_ne!(shown(&[first]), shown(&[last]));
             }
+        }
+    }
+
+    #[test]
+    fn the_short_help_of_run_has_ten_flags_and_the_long_one_all_under_headings() {
+        let listed = |how: &str| {
+            let help = check(["alloy", "run", how]).expect_err("it is the help");
+            let flags = help.lines().filter(|line| line.starts_with("      --"));
+            flags.count()
+        };
+        let command = command();
+        let run = command.find_subcommand("run").expect("it is there");
+        let is_shown = |flag: &&clap::Arg| flag.get_long().is_some() && !flag.is_hide_set();
+        let flags: Vec<_> = run.get_arguments().filter(is_shown).collect();
+        assert_eq!((listed("-h"), listed("--help")), (10, flags.len()));
+        for flag in flags {
+            assert!(flag.get_help_heading().is_some(), "{}", flag.get_id());
         }
     }
 

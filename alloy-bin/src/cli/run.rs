@@ -21,6 +21,32 @@ use super::left_out::LeftOut;
 /// The limit of a file with one number, which has at most 20 digits.
 const NUMBER_BYTES_MAX: usize = 64;
 
+/// The flags that `-h` shows.
+const USUAL: [&str; 10] = [
+    "storage.path",
+    "storage.max-size",
+    "memory.budget",
+    "server.http.listen-addr",
+    "cluster.enabled",
+    "cluster.node-name",
+    "cluster.name",
+    "cluster.join-addresses",
+    "cluster.advertise-address",
+    "cluster.keys-file",
+];
+
+/// The headings of the help, each with the beginnings of its flags. The first match counts.
+#[rustfmt::skip]
+const HEADINGS: [(&str, &[&str]); 7] = [
+    ("Configuration", &["config."]),
+    ("Storage and memory", &["storage.", "memory."]),
+    ("HTTP server", &["server."]),
+    ("Start of a cluster", &["cluster.initial-", "cluster.wait-"]),
+    ("Distribution of work", &["cluster.balance", "cluster.weight", "cluster.zone", "cluster.kubernetes-zones"]),
+    ("Handover of data", &["cluster.backlog-", "cluster.handover-", "cluster.leave-"]),
+    ("Cluster", &["cluster."]),
+];
+
 pub(super) const AFTER_HELP: &str = "\
 Examples:
   alloy run config.alloy
@@ -123,6 +149,10 @@ pub(crate) struct MoreFlags {
     /// rolling update can add this flag.
     #[arg(long = "cluster.installation", value_name = "NAME")]
     pub(crate) installation: Option<String>,
+    /// Start although --cluster.keys-file does not exist, and use the file as soon as it does. If it has existed before, that is
+    /// listed as an error.
+    #[arg(long = "cluster.keys-optional")]
+    pub(crate) are_keys_optional: bool,
     /// Without --cluster.enabled: the agents at this address take over each other's undelivered data, and share no work. Each
     /// listens on this port, or on --cluster.listen-addr.
     #[arg(long = "cluster.handover-address", value_name = "HOST:PORT")]
@@ -185,6 +215,7 @@ impl Default for MoreFlags {
             volume_bytes: None,
             is_storage_ephemeral: false,
             installation: None,
+            are_keys_optional: false,
             handover: None,
             initial_size: None,
             initial_size_file: None,
@@ -221,6 +252,19 @@ impl MoreFlags {
             }),
             (None, None) => Ok(1),
         }
+    }
+}
+
+/// Puts a flag under its heading, and leaves it to `--help` unless most people need it.
+pub(super) fn arrange_help(flag: clap::Arg) -> clap::Arg {
+    let long = flag.get_long().unwrap_or_default();
+    let is_usual = USUAL.contains(&long);
+    let heading = HEADINGS
+        .iter()
+        .find(|(_, beginnings)| beginnings.iter().any(|one| long.starts_with(one)));
+    match heading {
+        Some((heading, _)) => flag.help_heading(*heading).hide_short_help(!is_usual),
+        None => flag,
     }
 }
 

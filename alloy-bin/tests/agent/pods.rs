@@ -229,3 +229,78 @@ fn a_withdrawn_agent_exits_and_works_again_after_a_restart() {
         older.agent.is_ready() && older.has_members(2)
     });
 }
+
+#[cfg(feature = "encryption")]
+mod keys {
+    use std::path::Path;
+
+    use super::*;
+
+    impl Pod {
+        fn with_keys(name: &str, join: Option<&Pod>, file: &Path) -> Pod {
+            let file = format!("--cluster.keys-file={}", file.display());
+            Pod::member(
+                name,
+                join,
+                free_address(),
+                &[&file, "--cluster.keys-optional"],
+            )
+        }
+
+        /// Returns whether `alloy doctor` succeeds, and what it prints.
+        fn doctor(&self) -> (bool, String) {
+            let output = std::process::Command::new(env!("CARGO_BIN_EXE_alloy"))
+                .args(["doctor", &format!("--url=http://{}", self.address)])
+                .output()
+                .expect("it starts");
+            let text = String::from_utf8_lossy(&output.stdout).into_owned();
+            (output.status.success(), text)
+        }
+
+        fn wait_for_entry(&self, text: &str) {
+            until(text, [&self.agent], || self.doctor().1.contains(text));
+        }
+    }
+
+    fn write_key(file: &Path) {
+        let new = file.with_extension("new");
+        std::fs::write(&new, format!("1 {}", "ab".repeat(32))).expect("a writable folder");
+        std::fs::rename(new, file).expect("a writable folder");
+    }
+
+    #[test]
+    fn a_stranger_is_a_notice_for_the_cluster_and_an_error_for_itself() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let [file, missing] = ["keys", "missing"].map(|name| folder.path().join(name));
+        write_key(&file);
+        let member = Pod::with_keys("a", None, &file);
+        let stranger = Pod::with_keys("b", Some(&member), &missing);
+        member.wait_for_entry("notice: Stranger refused");
+        stranger.wait_for_entry("error: Another cluster key");
+        let (is_well, text) = member.doctor();
+        assert!(is_well, "{text}");
+        assert!(!stranger.doctor().1.contains("key lost"));
+
+        write_key(&missing);
+        until("they meet", [&stranger.agent], || member.has_members(2));
+    }
+
+    #[test]
+    fn a_lost_key_is_an_error_until_it_is_back_also_after_a_restart() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let file = folder.path().join("keys");
+        let mut pod = Pod::with_keys("a", None, &file);
+        let (is_well, text) = pod.doctor();
+        assert!(is_well, "{text}");
+        write_key(&file);
+        pod.wait_for_log("keys have changed");
+        std::fs::remove_file(&file).expect("it is there");
+        pod.wait_for_entry("keeps the key until it stops");
+        pod.agent.terminate(PATIENCE).expect("it ends");
+        pod.agent.start_again().expect("it starts");
+        pod.wait_for_entry("runs without a key");
+        assert!(pod.doctor().1.contains("error: Cluster key lost"));
+        write_key(&file);
+        until("the key is back", [&pod.agent], || pod.doctor().0);
+    }
+}

@@ -2,6 +2,7 @@
 //! and shares only queues, counters and a pulse with the agent's work.
 
 use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -215,6 +216,14 @@ impl MemberTask {
     #[doc(hidden)]
     pub fn set_handover_only(&mut self) {
         self.ownership.member().set_handover_only();
+    }
+
+    /// Names the file of `--cluster.keys-optional`, or `None` without that flag.
+    #[doc(hidden)]
+    pub fn set_optional_keys(&mut self, file: Option<&Path>, storage: &Path) {
+        if let Some(network) = &mut self.network {
+            network.keys.set_optional(file, storage);
+        }
     }
 
     /// Makes the node refuse the members of other installations (`--cluster.installation`).

@@ -29,6 +29,13 @@ const UNUSABLE: Fault = Fault::warning(
     "Correct the file of --cluster.keys-file. With this file, the agent would not start again.",
 );
 
+const LOST: Fault = Fault::error(
+    "Cluster key lost",
+    "the file with the cluster's key is gone",
+    "Restore the file, on Kubernetes the Secret, with the key that it had. Members read it without a restart. To do without a key, \
+     remove --cluster.keys-optional; in the chart, set alloy.clustering.keysSecret.generate=false.",
+);
+
 const OPEN_PORT: Fault = Fault::notice(
     "Cluster open to strangers",
     "everybody who reaches the port of the members can join, take targets and receive undelivered data",
@@ -40,11 +47,16 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 /// The environment variable that can contain the keys instead of a file.
 const VARIABLE: &str = "ALLOY_CLUSTER_KEYS";
 const PLAIN: &str = "plain";
+/// The empty file in the storage that says that the optional file was there once. Earlier versions know names that begin
+/// with `cluster-members` as the agent's own.
+const TRACE: &str = "cluster-members-had-keys";
 
 /// The source of the keys, and its text at the last check.
 pub(crate) struct Keys {
     path: Option<PathBuf>,
     text: String,
+    /// The path of [`TRACE`], if the file is optional.
+    trace: Option<PathBuf>,
     pub(crate) look_interval: Duration,
 }
 
@@ -64,10 +76,24 @@ impl Keys {
             Keys {
                 path: path.map(Path::to_owned),
                 text,
+                trace: None,
                 look_interval: LOOK_INTERVAL,
             },
             ring,
         ))
+    }
+
+    /// Follows a file that need not be there yet, unless another file has given the keys. Without an optional file, it
+    /// forgets that there was one.
+    pub(crate) fn set_optional(&mut self, optional: Option<&Path>, storage: &Path) {
+        let trace = storage.join(TRACE);
+        match optional {
+            Some(path) if self.path.as_deref().is_none_or(|read| read == path) => {
+                (self.path, self.trace) = (Some(path.to_owned()), Some(trace));
+            }
+            // Usually there is no such file.
+            _ => drop(std::fs::remove_file(trace)),
+        }
     }
 
     /// Passes new keys to the cluster whenever the file has changed. If the file is invalid, the
@@ -78,25 +104,29 @@ impl Keys {
         let Keys {
             path: Some(path),
             mut text,
+            trace,
             look_interval,
         } = self
         else {
             return std::future::pending().await;
         };
-        let unusable = Condition::default();
+        let (unusable, lost) = (Condition::default(), Condition::default());
+        let mut pause = Duration::ZERO;
         loop {
-            tokio::time::sleep(look_interval).await;
+            tokio::time::sleep(std::mem::replace(&mut pause, look_interval)).await;
             let found = tokio::task::spawn_blocking({
-                let path = path.clone();
-                move || read(&path)
+                let (path, trace) = (path.clone(), trace.clone());
+                move || look(&path, trace.as_deref())
             });
-            let now = match found.await {
-                Ok(Ok(now)) if now == text => {
+            let Ok(found) = found.await else { return };
+            let is_lost = matches!(found, Found::Lost);
+            lost.set(&LOST, is_lost.then(|| loss(&path, &text)));
+            let now = match found {
+                Found::File(now) if now.as_ref().ok() != Some(&text) => now,
+                _ => {
                     unusable.clear();
                     continue;
                 }
-                Ok(found) => found,
-                Err(_ended) => return,
             };
             match now.and_then(|now| Ok((parse(&now)?.context("it has no key")?, now))) {
                 Ok((ring, now)) => {
@@ -112,6 +142,40 @@ impl Keys {
             }
         }
     }
+}
+
+/// The result of a look at the file of the keys.
+enum Found {
+    File(anyhow::Result<String>),
+    /// The optional file has never been there.
+    Nothing,
+    /// The optional file was there, in this run or an earlier one.
+    Lost,
+}
+
+/// Reads the file. If it is optional, `trace` keeps the fact that it was there. Blocks.
+fn look(path: &Path, trace: Option<&Path>) -> Found {
+    match trace {
+        Some(trace) if matches!(path.try_exists(), Ok(false)) && trace.exists() => Found::Lost,
+        Some(_) if matches!(path.try_exists(), Ok(false)) => Found::Nothing,
+        Some(trace) if !trace.exists() => {
+            // A storage that takes no file is reported elsewhere, and the next look tries again.
+            let _ = alloy_system::storage::replace(trace, |_| Ok(()));
+            Found::File(read(path))
+        }
+        _ => Found::File(read(path)),
+    }
+}
+
+/// Returns what the loss of the file means for a member whose keys are `text`.
+fn loss(path: &Path, text: &str) -> String {
+    let effect = match lines(text).next() {
+        Some(_) => "this member keeps the key until it stops, and then runs without one",
+        None => {
+            "this member runs without a key, so it accepts strangers, and cannot talk to members that have the key"
+        }
+    };
+    format!("{}: {effect}", path.display())
 }
 
 /// Returns the reason why another machine can join without a key, if it can.
