@@ -75,7 +75,7 @@ alloy:
       # -- That Secret's key.
       key: keys
       # -- Without keys of your own, give a new cluster a random key in the Secret `NAME-member-keys`. Members that already run
-      # without keys get none, and `helm template` and Argo CD generate none.
+      # without keys get none, and `helm template` and Argo CD generate none. The pods use that Secret whenever it exists.
       generate: true
   # -- DaemonSet without clustering: `discovery.kubernetes` finds the pods of the agent's `node`, or of the whole `cluster`.
   # `auto` is `node`, with a toleration for all taints, so that every node has an agent; it is `cluster` if

@@ -73,10 +73,19 @@ class Installation:
         file = release.flags.get("cluster.keys-file") or variables.get("ALLOY_CLUSTER_KEYS_FILE")
         if not file:
             return None
-        secret = request(
-            "GET", self.path("secrets", release.mount_of(file)[1]["secret"]["secretName"])
-        )
-        return base64.b64decode(secret["data"][file.rpartition("/")[2]]).decode()
+        source = release.mount_of(file)[1]["secret"]
+        is_optional = source.get("optional") and "ALLOY_CLUSTER_KEYS_OPTIONAL" in variables
+        secret = request("GET", self.path("secrets", source["secretName"]), is_sure=not is_optional)
+        name = file.rpartition("/")[2]
+        return base64.b64decode(secret["data"][name]).decode() if secret else None
+
+    def expect_pods_as_rendered(self, *arguments: str) -> None:
+        """Fails unless the installed pods have the template that `helm template` gives without access to Kubernetes."""
+        templates = []
+        for text in (self.helm("get manifest"), self.helm("template", *arguments)):
+            objects = [one for one in yaml.safe_load_all(text) if one]
+            templates.append(chart_rules.Release(objects).spec["template"])
+        same(*templates)
 
     def expect_key(self) -> str:
         key = self.keys() or ""
@@ -148,7 +157,7 @@ def the_handover_gets_a_key_unless_it_is_older(release: Installation) -> None:
     release.helm("upgrade", DEPLOYMENT, "--set=alloy.clustering.handover=false")
     older = {"metadata": {"labels": {"helm.sh/chart": "alloy-0.3.0"}}}
     request("PATCH", release.path("deployments", "alloy"), older)
-    same(SECRET in release.helm("upgrade", DEPLOYMENT, "--dry-run=server"), False)
+    same("kind: Secret" in release.helm("upgrade", DEPLOYMENT, "--dry-run=server"), False)
     release.helm("uninstall")
     release.install(DEPLOYMENT)
     key = release.expect_key()
@@ -158,7 +167,7 @@ def the_handover_gets_a_key_unless_it_is_older(release: Installation) -> None:
 
 def renderings_and_dry_runs_store_no_key(release: Installation) -> None:
     rendered = release.helm("template", CLUSTER)
-    same("keys" in rendered, False)
+    same("kind: Secret" in rendered, False)
     same("has not asked Kubernetes" in release.install(CLUSTER, "--dry-run"), True)
     same(release.install(CLUSTER, "--dry-run=server").count("kind: Secret"), 1)
     same(release.secret(), None)
@@ -173,6 +182,53 @@ def renderings_and_dry_runs_store_no_key(release: Installation) -> None:
     same(release.expect_key() == key, False)
 
 
+def the_same_values_give_the_same_pods(release: Installation) -> None:
+    for kind in (CLUSTER, DEPLOYMENT):
+        release.install(kind, NO_KEY)
+        release.helm("upgrade", kind)
+        release.expect_pods_as_rendered(kind)
+        release.helm("uninstall")
+        release.install(kind)
+        release.expect_pods_as_rendered(kind)
+        release.helm("upgrade", kind)
+        release.expect_pods_as_rendered(kind)
+        release.helm("uninstall")
+
+
+def each_upgrade_warns_of_a_lost_key(release: Installation) -> None:
+    warning = f"WARNING: the Secret {SECRET}"
+    release.install(CLUSTER)
+    same(warning in release.helm("upgrade", CLUSTER), False)
+    request("DELETE", release.path("secrets", SECRET))
+    for _ in range(2):
+        same(warning in release.helm("upgrade", CLUSTER), True)
+        release.expect_no_key()
+    restored = {"metadata": {"name": SECRET}, "stringData": {"keys": f"1 {'ab' * 32}\n"}}
+    create(release.path("secrets").rstrip("/"), restored)
+    same(warning in release.helm("upgrade", CLUSTER), False)
+    release.expect_key()
+
+
+def pruning_keeps_the_key(release: Installation) -> None:
+    create("/api/v1/namespaces", {"metadata": {"name": release.namespace}})
+    words = ["apply", "--prune", "--selector=app.kubernetes.io/instance=alloy", "--filename=-"]
+    # Helm 4 renders nothing against objects of another tool, unless it may take them over.
+    ownership = ["--take-ownership"] if release.program == "helm4" else []
+    keys = []
+    for _ in range(3):
+        subprocess.run(
+            [need("kubectl"), f"--namespace={release.namespace}", *words]
+            + ["--prune-allowlist=core/v1/Secret"],
+            input=release.helm("template", CLUSTER, "--dry-run=server", "--skip-tests", *ownership),
+            env=os.environ | release.environment,
+            capture_output=True,
+            text=True,
+            check=True,
+        )
+        keys.append(release.secret() or fail("there is no key"))
+    same(len(set(keys)), 1)
+
+
 def own_keys_and_other_clusters_get_no_key(release: Installation) -> None:
     for alloy in (
         {"clustering": {"keysSecret": {"name": "mine"}}},
@@ -184,7 +240,10 @@ def own_keys_and_other_clusters_get_no_key(release: Installation) -> None:
         shown = release.install(
             "--set-json=alloy=" + json.dumps(alloy), CLUSTER, "--dry-run=server"
         )
-        same((alloy, "--cluster.enabled=true" in shown, SECRET in shown), (alloy, True, False))
+        has_secret = "kind: Secret" in shown
+        same((alloy, "--cluster.enabled=true" in shown, has_secret), (alloy, True, False))
+        is_own = "join-addresses" not in str(alloy) and "command" not in alloy
+        same((alloy, SECRET in shown), (alloy, not is_own))
 
 
 def only_a_new_key_needs_permission_for_secrets(release: Installation) -> None:
@@ -222,6 +281,9 @@ CHECKS: list[Callable[[Installation], None]] = [
     clustering_that_is_turned_on_later_gets_a_key,
     the_handover_gets_a_key_unless_it_is_older,
     renderings_and_dry_runs_store_no_key,
+    the_same_values_give_the_same_pods,
+    each_upgrade_warns_of_a_lost_key,
+    pruning_keeps_the_key,
     own_keys_and_other_clusters_get_no_key,
     only_a_new_key_needs_permission_for_secrets,
 ]

@@ -9,6 +9,7 @@ receiver. No scrape, line or acknowledged span may be lost or doubled. This take
   dead-node         a node dies for good with its volumes during an outage; --nodes 3 gives each member its own node
   new-installation  the generated key keeps a pod of another namespace out, and lasts through an upgrade and a rollback
   upgrade           `helm upgrade` from the chart of the commit --released, whose agent .ci/run has built; then the notes' steps add a key
+  switch            that release keeps its key and stays one cluster through an upgrade, `helm template` with `kubectl apply`, Helm again and a rollback
   bad-change        good, invalid and harmful changes and `helm rollback` meet the chart's hook and the staged rollout
   refused-change    a pod is added after a refusal; `helm rollback` and a corrected upgrade each end on one version
   api-outage        scaling restarts no pod, and a crashed container restarts while the API server is away
@@ -33,7 +34,7 @@ from workloads.api_outage import test_api_outage
 from workloads.daemonset import test_daemonset
 from workloads.deployment import test_default_deployment, test_gateway
 from workloads.discovery import test_discovery
-from workloads.keys import test_new_installation
+from workloads.keys import test_new_installation, test_switch
 from workloads.situations import test_bad_change, test_dead_node, test_refused_change, test_upgrade
 from workloads.statefulset import test_statefulset
 
@@ -48,6 +49,7 @@ SITUATIONS: dict[str, Callable[[list[Node]], None]] = {
     "dead-node": test_dead_node,
     "new-installation": lambda _: test_new_installation(),
     "upgrade": lambda _: test_upgrade(machine.scratch() / "released/charts/alloy"),
+    "switch": lambda _: test_switch(machine.scratch() / "released/charts/alloy"),
     "bad-change": lambda _: test_bad_change(),
     "refused-change": lambda _: test_refused_change(),
     "api-outage": lambda _: test_api_outage(),
@@ -91,13 +93,14 @@ def fetch() -> str:
     if OPTIONS.nodes not in ("2", "3"):
         sys.exit(f"--nodes takes 2 or 3, not {OPTIONS.nodes}")
     released_agent = f"alloy-{OPTIONS.released}"
-    if OPTIONS.situation == "upgrade" and not find(released_agent):
+    needs_release = OPTIONS.situation in ("upgrade", "switch")
+    if needs_release and not find(released_agent):
         return f"there is no {released_agent}; .ci/run builds it"
     if reason := machine.prepare():
         return reason
     images.build_busybox()
     images.build_agent(OPTIONS.alloy)
-    if OPTIONS.situation == "upgrade":
+    if needs_release:
         images.build_released(OPTIONS.released, need(released_agent))
     return ""
 

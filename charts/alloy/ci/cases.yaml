@@ -280,6 +280,7 @@
   content: 'prometheus.scrape "a" { clustering { enabled = true } }'
   values: { controller: { type: deployment, replicas: 3 } }
   is: { handover: &handover "r-alloy-handover.monitoring:12346", initialSize: null, headlessPorts: [] }
+  warns: [each of them does all the work]
 - name: the handover takes no port of the configuration or of another container
   content: 'loki.source.api "a" { http { listen_port = 12346 } }'
   values: { controller: { type: deployment, extraContainers: [{ name: a, image: a, args: ["--listen=:12347"] }] } }
@@ -315,6 +316,39 @@
     alloy: { stagedRollout: true, clustering: { enabled: true } }
     controller: { type: statefulset, replicas: 3 }
   warns: [replacing all pods at once]
+- name: a clustering block needs a cluster
+  content: &shares 'prometheus.scrape "a" { clustering { enabled = true } }'
+  warns: [each of them does all the work]
+- name: a flag of the user makes a cluster, too
+  values: { alloy: { extraArgs: [--cluster.enabled] } }
+  content: *shares
+- name: a block that is turned off, a comment and a string ask for no cluster
+  values: { controller: &two { type: deployment, replicas: 2 } }
+  content: |
+    prometheus.scrape "a" {
+      job_name = " aggregate { "
+      clustering { enabled = false }
+      // clustering { enabled = true }
+    }
+- name: replicas without a cluster each add their own sum
+  values: { controller: *two }
+  content: &sums 'prometheus.scrape "a" { aggregate { without = ["pod"] } }'
+  warns: [each adds its own sum]
+- name: an autoscaler makes several replicas
+  values: { controller: { type: deployment, autoscaling: { horizontal: { externalHPA: true } } } }
+  content: *sums
+  warns: [each adds its own sum]
+- name: one replica has one sum
+  values: { controller: { type: deployment, replicas: 1 } }
+  content: *sums
+- name: the agents of a DaemonSet add up their own nodes
+  content: *sums
+- name: members share their sums
+  values: { controller: *two, alloy: { clustering: { enabled: true } } }
+  content: 'prometheus.scrape "a" { clustering { enabled = true } aggregate { without = ["pod"] } }'
+- name: an older agent needs the Secret of the keys
+  values: { controller: *two, image: { tag: 0.5.0-minimal } }
+  warns: [an agent before 0.6.0]
 - name: the hook has the agent's place, account and labels, and fits into a quota
   values:
     alloy: { resources: { requests: { memory: 1Gi }, limits: { memory: 1Gi, cpu: 10m } } }

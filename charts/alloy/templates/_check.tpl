@@ -103,10 +103,23 @@ image.repository={{ .Values.image.repository }} is Grafana's program, which does
 {{- else if regexMatch `:v1\.\d+\.\d+` (include "alloy.image" .) }}
 image.tag={{ .Values.image.tag }} looks like a version of Grafana's program. Unless your image has this tag, remove image.tag.
 {{- end }}
+{{- if and (include "alloy.mountsGeneratedSecret" .) (regexMatch `:v?0\.[1-5]\.\d+(-[a-z]+)?$` (include "alloy.image" .)) }}
+image.tag={{ .Values.image.tag }} looks like an agent before 0.6.0, which starts only if the Secret {{ include "alloy.generatedSecret" . }} exists: use the chart's version, or, if the pods have no key, set alloy.clustering.keysSecret.generate=false.
+{{- end }}
 {{- $security := include "alloy.security" . | fromYaml -}}
 {{- $agent := mergeOverwrite (deepCopy $security.pod) $security.agent -}}
 {{- if and $agent.runAsNonRoot (not $agent.runAsUser) (not (hasSuffix "-minimal" (include "alloy.image" .))) (not (.Capabilities.APIVersions.Has "security.openshift.io/v1")) }}
 runAsNonRoot without runAsUser works only if the platform assigns a user, because the image runs as root: set global.podSecurityContext.runAsUser, or use the minimal image.
+{{- end }}
+{{- if not (or (include "alloy.isClustered" .) (contains "ALLOY_CLUSTER_ENABLED" (toJson $alloy.extraEnv)) (contains "cluster.enabled" (toJson $alloy.command))) }}
+  {{- $code := regexReplaceAll (include "alloy.stringPattern" .) $text `""` -}}
+  {{- if regexMatch `(^|[\s{])clustering\s*\{[^}]*\benabled\s*=\s*true\b` $code }}
+The configuration has a clustering block, but the pods form no cluster, so each of them does all the work: set alloy.clustering.enabled=true.
+  {{- end }}
+  {{- $hasReplicas := and (ne $controller.type "daemonset") (or (include "alloy.isScaled" .) (gt (int $controller.replicas) 1)) -}}
+  {{- if and $hasReplicas (regexMatch `(^|[\s{])aggregate\s*\{` $code) }}
+The configuration has an aggregate block, and several replicas run without a cluster, so each adds its own sum and queries count a target several times: set alloy.clustering.enabled=true, and give the component a clustering block.
+  {{- end }}
 {{- end }}
 {{- if and $alloy.stagedRollout (not $alloy.clustering.enabled) (not (include "alloy.handsOver" .)) }}
 alloy.stagedRollout without alloy.clustering.enabled lets all pods try a new configuration at the same time, each for itself.

@@ -109,6 +109,10 @@
 {{- if include "alloy.handsOver" . }}
 {{ include "alloy.handoverEnv" . }}
 {{- end }}
+{{- if include "alloy.mountsGeneratedSecret" . }}
+- name: ALLOY_CLUSTER_KEYS_OPTIONAL
+  value: "true"
+{{- end }}
 {{- with include "alloy.installation" . }}
 - name: ALLOY_CLUSTER_INSTALLATION
   value: {{ . }}

@@ -14,35 +14,38 @@
 {{- include "alloy.fullname" . }}-member-keys
 {{- end }}
 
+{{- /* "true" if the pods mount the generated Secret. They do so whether it exists or not, and use its key if it does.
+
+       IMPORTANT: this must depend only on the values. Otherwise `helm template` and `helm upgrade` give different pods, which form two clusters. */}}
+{{- define "alloy.mountsGeneratedSecret" -}}
+{{- /* `helm upgrade --reuse-values` leaves out a value that the last chart did not have. */}}
+{{- if and (include "alloy.hasMembers" .) (not (include "alloy.hasOwnKeys" .)) (ne (toString .Values.alloy.clustering.keysSecret.generate) "false") }}true{{ end -}}
+{{- end }}
+
 {{- /* The path of the keys that the chart mounts, or nothing. */}}
 {{- define "alloy.keysFile" -}}
 {{- $own := .Values.alloy.clustering.keysSecret -}}
-{{- if $own.name }}/etc/alloy-cluster/{{ $own.key }}{{ else if include "alloy.usesGeneratedKey" . }}/etc/alloy-cluster/keys{{ end -}}
+{{- if $own.name }}/etc/alloy-cluster/{{ $own.key }}{{ else if include "alloy.mountsGeneratedSecret" . }}/etc/alloy-cluster/keys{{ end -}}
 {{- end }}
 
-{{- define "alloy.usesGeneratedKey" -}}
-{{- if has (include "alloy.generatedKey" .) (list "new" "kept") }}true{{ end -}}
-{{- end }}
-
-{{- /* As YAML: the annotations of the Service by which members find each other. */}}
+{{- /* As YAML: the annotations of the Service by which members find each other. They tell later upgrades that there was a key. */}}
 {{- define "alloy.keyAnnotations" -}}
-{{- if include "alloy.usesGeneratedKey" . }}alloy/generated-keys: {{ include "alloy.generatedSecret" . }}{{ end -}}
+{{- if has (include "alloy.generatedKey" .) (list "new" "kept" "lost") }}alloy/generated-keys: {{ include "alloy.generatedSecret" . }}{{ end -}}
 {{- end }}
 
-{{- /* The state of the generated key:
+{{- /* The state of the generated key. It decides the notes, and whether the Secret is created.
 
-         kept     the running members have it
          new      no members run, so all can begin with it
+         kept     the running members have it
+         lost     they were given one, and the Secret is gone
          unknown  Helm has no access to Kubernetes, as in `helm template`
          nothing  the values exclude it, or members run without it, and would not understand a pod that has it
 
-       Both the workload and the members' Service tell what runs, because some changes require deleting one of them. The Secret is not
-       read here, so an upgrade needs no permission for Secrets. */}}
+       Both the workload and the members' Service tell what runs, because some changes require deleting one of them. */}}
 {{- define "alloy.generatedKey" }}{{ include "alloy.cached" (list . "alloy.chooseGeneratedKey") }}{{ end }}
 {{- define "alloy.chooseGeneratedKey" -}}
 {{- $clustering := .Values.alloy.clustering -}}
-{{- /* `helm upgrade --reuse-values` leaves out a value that the last chart did not have. */}}
-{{- if and (include "alloy.hasMembers" .) (not (include "alloy.hasOwnKeys" .)) (ne (toString $clustering.keysSecret.generate) "false") -}}
+{{- if include "alloy.mountsGeneratedSecret" . -}}
   {{- $name := include "alloy.fullname" . -}}
   {{- $serviceName := empty $clustering.enabled | ternary (print $name "-handover") (include "alloy.clusterService" .) -}}
   {{- $service := include "alloy.existing" (list . "v1" "Service" $serviceName) | fromJson -}}
@@ -60,13 +63,29 @@
     {{- $isOtherChart := and $workload (ne (dig "metadata" "labels" "helm.sh/chart" "" $workload) (include "alloy.chart" .)) -}}
     {{- $isNew = not (or $isRunning $isOtherChart) -}}
   {{- end -}}
-  {{- if or $isMounted (dig "metadata" "annotations" "alloy/generated-keys" "" $service) -}}
+  {{- if dig "metadata" "annotations" "alloy/generated-keys" "" $service -}}
+    {{- and (include "alloy.mayReadSecrets" .) (not (include "alloy.foundSecret" .)) | empty | ternary "kept" "lost" -}}
+  {{- else if and $isMounted (not $service) (include "alloy.mayReadSecrets" .) (include "alloy.foundSecret" .) -}}
     kept
   {{- else if and $isNew (not (include "alloy.hasOwnCommand" .)) -}}
     {{- /* Kubernetes answers with a list even if the namespace does not exist yet. Without access, `lookup` returns nothing. */}}
     {{- lookup "v1" "Service" (include "alloy.namespace" .) "" | empty | ternary "unknown" "new" -}}
   {{- end -}}
 {{- end -}}
+{{- end }}
+
+{{- /* "true" unless Helm keeps this release in ConfigMaps. By default it keeps it in Secrets, so it has the permission for these. */}}
+{{- define "alloy.mayReadSecrets" -}}
+{{- $record := printf "sh.helm.release.v1.%s.v%d" .Release.Name (sub .Release.Revision 1) -}}
+{{- if not (lookup "v1" "ConfigMap" (include "alloy.namespace" .) $record) }}true{{ end -}}
+{{- end }}
+
+{{- /* As JSON: the generated Secret, or nothing. A template cannot catch the error of a forbidden lookup, but Helm prints the second name with it. */}}
+{{- define "alloy.foundSecret" -}}
+{{- include "without permission to read and write Secrets, set alloy.clustering.keysSecret.name, or .generate=false" . -}}
+{{- end }}
+{{- define "without permission to read and write Secrets, set alloy.clustering.keysSecret.name, or .generate=false" -}}
+{{- with lookup "v1" "Secret" (include "alloy.namespace" .) (include "alloy.generatedSecret" .) }}{{ toJson . }}{{ end -}}
 {{- end }}
 
 {{- /* As JSON: an object in the release's namespace, unless it is being deleted: (list $ "API_VERSION" "KIND" "NAME"). */}}

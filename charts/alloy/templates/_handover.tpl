@@ -1,11 +1,15 @@
 {{/* A Deployment without clustering: a pod that stops hands its undelivered data to another one, and the pods share no work. */}}
 
-{{- /* "true" if the pods do so. */}}
+{{- /* "true" if the pods share their work, also by a flag of the user. */}}
+{{- define "alloy.isClustered" -}}
+{{- if or .Values.alloy.clustering.enabled (eq (include "alloy.extraFlag" (list . "cluster.enabled")) "true") }}true{{ end -}}
+{{- end }}
+
+{{- /* "true" if the pods hand over without that. */}}
 {{- define "alloy.handsOver" }}{{ include "alloy.cached" (list . "alloy.chooseHandover") }}{{ end }}
 {{- define "alloy.chooseHandover" -}}
 {{- $alloy := .Values.alloy -}}
-{{- $isClustered := or $alloy.clustering.enabled (eq (include "alloy.extraFlag" (list . "cluster.enabled")) "true") -}}
-{{- if and (eq .Values.controller.type "deployment") (not $isClustered) (include "alloy.isStorageEphemeral" .) -}}
+{{- if and (eq .Values.controller.type "deployment") (not (include "alloy.isClustered" .)) (include "alloy.isStorageEphemeral" .) -}}
   {{- /* The chart opens no port by itself on a node, nor one without keys in a pod whose HTTP port the user has protected. */}}
   {{- $isProtected := or (include "alloy.hasPassword" .) (eq (upper $alloy.listenScheme) "HTTPS") (include "alloy.listensOnLoopback" .) -}}
   {{- $default := not (or .Values.controller.hostNetwork (and $isProtected (not (include "alloy.hasOwnKeys" .)))) -}}

@@ -272,6 +272,7 @@
     {{- else }}
     {{- /* With the default mode, the agent can read the file also in a pod without fsGroup. No other container mounts it. */}}
     secretName: {{ include "alloy.generatedSecret" . }}
+    optional: true
     {{- end }}
 {{- end }}
 {{- with include "alloy.initialSizeMap" . }}

@@ -5,7 +5,7 @@ import os
 import pathlib
 import subprocess
 
-from lib import FOLDER, ROOT, fail, need, say, wait_until
+from lib import FOLDER, ROOT, fail, need, run, say, wait_until
 from lib.kubernetes import Json, create
 
 from .control_plane import HUB, KUBECONFIG
@@ -44,6 +44,16 @@ class Release:
     def upgrade(self) -> None:
         """Applies the values. Helm waits for the chart's hook, but not for the pods."""
         self.helm("upgrade", *self.arguments())
+
+    def apply_rendering(self) -> None:
+        """Applies the values with `helm template` and `kubectl apply`."""
+        rendered = self.run_helm("template", *self.arguments(), "--no-hooks")
+        if rendered.returncode:
+            fail(f"helm template: {rendered.stderr}")
+        path = FOLDER / f"{self.namespace}-rendered.yaml"
+        path.write_text(rendered.stdout)
+        access = (f"--kubeconfig={KUBECONFIG}", f"--cache-dir={FOLDER}/kubectl")
+        run("kubectl", *access, "apply", f"--filename={path}")
 
     def begin_rollout(self) -> list[Pod]:
         """Changes the pods' template. Returns the pods that are to be replaced."""

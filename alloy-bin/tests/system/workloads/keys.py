@@ -1,8 +1,11 @@
 """The keys of the StatefulSet's members, and an agent in another namespace that tries to join them."""
 
 import base64
+import functools
+import pathlib
 import re
 import shlex
+from collections.abc import Callable
 
 from cluster.control_plane import KUBECONFIG
 from cluster.pods import PODS, Pod
@@ -10,7 +13,7 @@ from cluster.release import PATIENCE_S
 from lib import FOLDER, fail, run, wait_until
 from lib.kubernetes import create, request
 
-from .statefulset import StatefulSet, get, peers
+from .statefulset import PIPELINES, STATIC_TARGETS, StatefulSet, get, peers
 
 NAMESPACE = "/api/v1/namespaces/strangers"
 
@@ -40,6 +43,62 @@ def test_new_installation() -> None:
         lambda: all("guest" in peers(pod) for pod in release.pods()),
     )
     release.say("the same agent joins if it has the key")
+
+
+def test_switch(released_chart: pathlib.Path) -> None:
+    """A release of the last version keeps its key and stays one cluster, whichever tool deploys it. Then its Secret is deleted."""
+    release = StatefulSet()
+    # The released agent is built without the components for Kubernetes.
+    release.configure(STATIC_TARGETS + PIPELINES)
+    del release.values["image"]
+    chart, release.chart = release.chart, released_chart
+    release.install()
+    key = generated_key(release) or fail("helm install has generated no key")
+
+    def expect_one_cluster(what: str, deploy: Callable[[], None]) -> None:
+        release.begin()
+        old = release.pods()
+        deploy()
+        release.wait_replaced(old)
+        release.wait_members_agree()
+        release.end(what).expect_complete()
+        if any("another key" in pod.said() for pod in release.all_pods("alloy")):
+            fail(f"{what}: a member has refused another one")
+        if generated_key(release) != key:
+            fail(f"{what}: the key has changed")
+
+    release.chart = chart
+    expect_one_cluster("an upgrade", release.upgrade)
+    # A changed annotation replaces the pods, so that old and new ones have to talk.
+    release.values["controller"]["podAnnotations"] = {"tool": "kubectl"}
+    expect_one_cluster("a switch to kubectl apply", release.apply_rendering)
+    release.values["controller"]["podAnnotations"] = {"tool": "helm"}
+    back = functools.partial(release.helm, "upgrade", *release.arguments(), "--force-conflicts")
+    expect_one_cluster("a switch back to Helm", back)
+    expect_stranger_refused(release, "my-alloy-cluster")
+    expect_loss_is_told(release, key)
+    expect_one_cluster("a rollback", lambda: release.helm("rollback", "1", "--force-conflicts"))
+
+
+def expect_loss_is_told(release: StatefulSet, key: str) -> None:
+    """Deletes the Secret, and restores it when the notes and all members have reported that."""
+    secrets = f"/api/v1/namespaces/{release.namespace}/secrets"
+
+    def wait_all_list(is_listed: bool) -> None:
+        def is_so(pod: Pod) -> bool:
+            return ("Cluster key lost" in get(pod, "/")) == is_listed
+
+        what = f"all members {'list' if is_listed else 'no longer list'} the lost key"
+        wait_until(what, lambda: all(map(is_so, release.pods())), PATIENCE_S)
+
+    request("DELETE", f"{secrets}/alloy-member-keys")
+    release.upgrade()
+    if "WARNING: the Secret" not in release.notes():
+        fail(f"the notes do not warn of the lost key: {release.notes()}")
+    wait_all_list(True)
+    create(secrets, {"metadata": {"name": "alloy-member-keys"}, "stringData": {"keys": key}})
+    wait_all_list(False)
+    release.say("the notes and the members have reported a deleted Secret")
 
 
 def generated_key(release: StatefulSet) -> str:

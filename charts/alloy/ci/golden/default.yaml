@@ -61,7 +61,7 @@ automountServiceAccountToken: false
 apiVersion: v1
 kind: Pod
 metadata:
-  name: r-alloy-test-b646c0d2
+  name: r-alloy-test-ad617312
   namespace: monitoring
   labels:
     app.kubernetes.io/instance: r
@@ -157,7 +157,7 @@ data:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: r-alloy-validate-cab21f58
+  name: r-alloy-validate-a0b8f6e0
   namespace: monitoring
   labels:
     app.kubernetes.io/instance: r

@@ -81,7 +81,7 @@ automountServiceAccountToken: false
 apiVersion: v1
 kind: Pod
 metadata:
-  name: r-alloy-test-b646c0d2
+  name: r-alloy-test-ad617312
   namespace: monitoring
   labels:
     app.kubernetes.io/instance: r
@@ -177,7 +177,7 @@ data:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: r-alloy-validate-96429430
+  name: r-alloy-validate-53d7ade8
   namespace: monitoring
   labels:
     app.kubernetes.io/instance: r
@@ -224,6 +224,10 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: status.podIP
+        - name: ALLOY_CLUSTER_KEYS_FILE
+          value: /etc/alloy-cluster/keys
+        - name: ALLOY_CLUSTER_KEYS_OPTIONAL
+          value: "true"
         - name: ALLOY_STORAGE_EPHEMERAL
           value: "true"
         - name: ALLOY_CLUSTER_LEAVE_TIMEOUT
@@ -331,6 +335,10 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: status.podIP
+            - name: ALLOY_CLUSTER_KEYS_FILE
+              value: /etc/alloy-cluster/keys
+            - name: ALLOY_CLUSTER_KEYS_OPTIONAL
+              value: "true"
             - name: ALLOY_STORAGE_EPHEMERAL
               value: "true"
             - name: ALLOY_CLUSTER_LEAVE_TIMEOUT
@@ -371,6 +379,9 @@ spec:
               mountPath: /var/lib/alloy
             - name: tmp
               mountPath: /tmp
+            - name: cluster-keys
+              mountPath: /etc/alloy-cluster
+              readOnly: true
       volumes:
         - name: config
           configMap:
@@ -381,6 +392,10 @@ spec:
         - name: storage
           emptyDir:
             sizeLimit: 5Gi
+        - name: cluster-keys
+          secret:
+            secretName: r-alloy-member-keys
+            optional: true
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:

@@ -124,7 +124,7 @@ automountServiceAccountToken: false
 apiVersion: v1
 kind: Pod
 metadata:
-  name: r-alloy-test-b646c0d2
+  name: r-alloy-test-ad617312
   namespace: monitoring
   labels:
     app.kubernetes.io/instance: r
@@ -220,7 +220,7 @@ data:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: r-alloy-validate-52102b21
+  name: r-alloy-validate-85abfa8d
   namespace: monitoring
   labels:
     app.kubernetes.io/instance: r
@@ -265,6 +265,8 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: metadata.labels['topology.kubernetes.io/zone']
+        - name: ALLOY_CLUSTER_KEYS_OPTIONAL
+          value: "true"
         - name: ALLOY_CLUSTER_INSTALLATION
           value: monitoring/r-alloy
         - name: ALLOY_CLUSTER_INITIAL_SIZE_FILE
@@ -364,6 +366,7 @@ spec:
             - --cluster.advertise-address=$(POD_IP)
             - --cluster.join-addresses=r-alloy-cluster
             - --cluster.name=my-alloy-cluster
+            - --cluster.keys-file=/etc/alloy-cluster/keys
           env:
             - name: K8S_NODE_NAME
               valueFrom:
@@ -381,6 +384,8 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.labels['topology.kubernetes.io/zone']
+            - name: ALLOY_CLUSTER_KEYS_OPTIONAL
+              value: "true"
             - name: ALLOY_CLUSTER_INSTALLATION
               value: monitoring/r-alloy
             - name: ALLOY_CLUSTER_INITIAL_SIZE_FILE
@@ -428,6 +433,9 @@ spec:
               mountPath: /var/lib/alloy
             - name: tmp
               mountPath: /tmp
+            - name: cluster-keys
+              mountPath: /etc/alloy-cluster
+              readOnly: true
             - name: initial-size
               mountPath: /etc/alloy-initial-size
               readOnly: true
@@ -438,6 +446,10 @@ spec:
         - name: tmp
           emptyDir:
             sizeLimit: 64Mi
+        - name: cluster-keys
+          secret:
+            secretName: r-alloy-member-keys
+            optional: true
         - name: initial-size
           configMap:
             name: r-alloy-initial-size
