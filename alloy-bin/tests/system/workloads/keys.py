@@ -75,9 +75,9 @@ def test_switch(released_chart: pathlib.Path) -> None:
     release.values["controller"]["podAnnotations"] = {"tool": "helm"}
     back = functools.partial(release.helm, "upgrade", *release.arguments(), "--force-conflicts")
     expect_one_cluster("a switch back to Helm", back)
-    expect_stranger_refused(release, "my-alloy-cluster")
     expect_loss_is_told(release, key)
     expect_one_cluster("a rollback", lambda: release.helm("rollback", "1", "--force-conflicts"))
+    expect_stranger_refused(release, "my-alloy-cluster")
 
 
 def expect_loss_is_told(release: StatefulSet, key: str) -> None:
