@@ -93,6 +93,7 @@ impl FolderNotices {
 }
 
 /// Lists a problem if a watch has failed because the kernel has none left.
+#[doc(hidden)]
 pub fn note_no_watch(error: &io::Error) {
     // The kernel says "No space left on device", which would mislead.
     if error.kind() == io::ErrorKind::StorageFull {
@@ -101,6 +102,7 @@ pub fn note_no_watch(error: &io::Error) {
 }
 
 /// Lists the failure to create an inotify instance as a lasting problem.
+#[doc(hidden)]
 pub fn note_no_instance(error: &io::Error) {
     set_fault(&NO_INSTANCES, Some(error));
 }
