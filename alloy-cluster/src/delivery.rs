@@ -4,8 +4,8 @@
 //! | type | use |
 //! | --- | --- |
 //! | [`Pipeline`] | runs a job for each key that this member owns, and a sink for the records. Begin here |
-//! | [`Outbox`] | the logs and their delivery, for programs without tokio |
-//! | [`Dispatcher`] | the decisions alone, for programs with their own records and requests |
+//! | [`Outbox`] | a lower layer: the logs and their delivery, for programs without tokio |
+//! | [`Dispatcher`] | the lowest layer: the decisions alone, for programs with their own records and requests |
 //!
 //! ```text
 //!   member a                                         member b
@@ -14,6 +14,8 @@
 //!              |          | reports: oldest record     v
 //!              +----------|----- batches --------->  adopted log --> gate --> destination
 //! ```
+//!
+#![doc = include_str!("dispatch/dispatcher/protocol.md")]
 
 pub use crate::dispatch::dispatcher::{
     Action, Admission, Announcement, Copied, CopyName, CopySize, DeliveryOptions, DeliveryStatus,

@@ -7,7 +7,7 @@
 #![warn(missing_debug_implementations)]
 #![forbid(unsafe_code)]
 
-// The five subjects, from the bottom up. Each uses only those before it, and its `mod.rs` explains it.
+// The five subjects, from the bottom up. Each uses only those before it, and its `mod.rs` is its map.
 pub mod membership;
 
 mod sharding;
@@ -25,6 +25,7 @@ mod error;
 mod hash;
 #[cfg(feature = "tokio")]
 mod lock;
+mod sweep;
 mod timers;
 mod worker_report;
 
@@ -59,7 +60,9 @@ pub use self::{handovers::*, jobs::*, membership::*, network::*, ownership::*};
 pub mod jobs {
     pub use crate::handover::store::{SavedState, StateFile, StateFolder, StateStore};
     #[cfg(feature = "tokio")]
-    pub use crate::pipeline::worker::{Departure, JobStats, KeyState, Worker, WorkerHandle};
+    pub use crate::pipeline::worker::{
+        Departure, JobStats, KeyReport, KeyState, Worker, WorkerHandle,
+    };
     pub use crate::worker_report::{WorkerReport, WorkerReportKind};
 }
 
@@ -79,16 +82,28 @@ pub mod network {
     pub use crate::membership::wire::seal::KeyRing;
 }
 
-/// The owners of keys. A [`Sharder`] ranks them, and a [`Balancer`] moves a few keys if their costs overload a member.
 pub mod ownership {
+    //! The owners of keys. A [`Sharder`] ranks them, and a [`Balancer`] moves a few keys if their costs overload a member.
+    //!
+    #![doc = include_str!("sharding/protocol.md")]
+    //!
+    #![doc = include_str!("sharding/balance/protocol.md")]
+
     pub use crate::sharding::balance::{Balancer, KeyCost, Load, MemberLoad, Workload};
     pub use crate::sharding::{Assignment, Key, Move, Rank, Rendezvous, Ring, Sharder, StableKey};
 }
 
-/// The protocols below a worker. [`Handover`] moves keys with their states, and [`Backlogs`] keeps the results of a key
-/// in order while its last owner has not delivered them.
 pub mod handovers {
+    //! The protocols below a worker. [`Handover`] moves keys with their states, and [`Backlogs`] keeps the results of a key
+    //! in order while its last owner has not delivered them.
+    //!
+    #![doc = include_str!("handover/protocol.md")]
+    //!
+    #![doc = include_str!("dispatch/backlogs/protocol.md")]
+
     pub use crate::dispatch::backlogs::{Backlog, BacklogStatus, Backlogs};
+    #[doc(hidden)]
+    pub use crate::handover::StepLimits;
     #[cfg(feature = "tokio")]
     pub use crate::handover::driver::{Group, Groups, HandoverDriver};
     pub use crate::handover::{

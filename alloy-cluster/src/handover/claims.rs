@@ -26,6 +26,7 @@ use super::wire::{Answer, AnswerKind, Message, StateCopy};
 use crate::membership::wire::versions::PLACEMENT_VERSION;
 use crate::membership::{NodeName, Phase};
 use crate::sharding::Key;
+use crate::sweep::Sweep;
 use crate::timeouts::TICK;
 
 /// The interval at which an owner is reminded of its keys that still run on this node.
@@ -36,6 +37,8 @@ const REMIND_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) struct Claims {
     tick_at: Option<Instant>,
     remind_at: Option<Instant>,
+    reminders: Sweep,
+    transfers: Sweep,
     expired: u64,
 }
 
@@ -56,13 +59,9 @@ impl Claims {
 impl Handover {
     /// Evaluates the keys that have moved.
     pub(super) fn apply(&mut self, now: Instant, moved: Moved) {
-        for key in moved.keys {
-            self.place(now, key);
-        }
+        self.place_soon(now, moved.keys);
         if moved.is_all {
-            for key in self.table.keys_with(|_| true) {
-                self.place(now, key);
-            }
+            self.place_soon(now, self.table.keys_with(|_| true));
         }
     }
 
@@ -121,7 +120,8 @@ impl Handover {
     }
 
     /// Evaluates one key under the current view and the current set of keys.
-    fn place(&mut self, now: Instant, key: Key) {
+    pub(super) fn place(&mut self, now: Instant, key: Key) {
+        let waited_since = self.steps.take_unclaimed(key);
         let Some(entry) = self.table.get(key) else {
             return;
         };
@@ -163,7 +163,16 @@ impl Handover {
                 self.table.give_up(now, key);
                 self.answer_early_claim(key);
             }
-            Role::Idle if is_mine && !self.is_on_hold() => self.begin(now, key, before),
+            Role::Idle if is_mine && !self.is_on_hold() => {
+                if before
+                    .owner
+                    .as_ref()
+                    .is_some_and(|owner| !self.members.contains(owner))
+                {
+                    self.table.note_lost_state(key);
+                }
+                self.begin_soon(now, key, waited_since.unwrap_or(before));
+            }
             Role::Idle => {
                 let has_new_owner = entry.seats.owner != before.owner;
                 self.answer_early_claim(key);
@@ -189,7 +198,7 @@ impl Handover {
     }
 
     /// Starts to own a key by asking the members that may act on it or have its state.
-    fn begin(&mut self, now: Instant, key: Key, before: Seats) {
+    pub(super) fn begin(&mut self, now: Instant, key: Key, before: Seats) {
         let Some(owner) = before.owner else {
             return self.ask_everybody(now, key);
         };
@@ -307,13 +316,24 @@ impl Handover {
     fn start(&mut self, now: Instant, key: Key, knowledge: Knowledge) {
         #[cfg(feature = "testing")]
         let inherited = self.check_start(now, key);
+        let members = self.members.view().members().len();
+        let have_all_answered = self
+            .table
+            .claim_mut(key)
+            .is_some_and(|claim| claim.asked == Asked::Everybody && claim.waiting.is_empty());
         self.transfers.remove(key);
         self.table.start(now, key, knowledge);
+        self.table
+            .set_consenting(key, if have_all_answered { members } else { 1 });
         #[cfg(feature = "testing")]
         self.check_term(key, inherited);
     }
 
     pub(super) fn stopped(&mut self, now: Instant, key: Key, state: Option<Bytes>) {
+        if self.table.acts(key) && !self.table.is_running(key) {
+            self.catch_up(now, key);
+            self.consents.forget(key);
+        }
         let Some(entry) = self.table.get(key) else {
             return;
         };
@@ -383,6 +403,7 @@ impl Handover {
             Some(Loan::Borrowed(owner)) if owner == from => self.set_loan(now, key, None),
             _ => {}
         }
+        self.catch_up(now, key);
         let Some(entry) = self.table.get(key).filter(|entry| !entry.is_idle()) else {
             return self.answer(from, key, self.idle_answer(from, key));
         };
@@ -403,7 +424,9 @@ impl Handover {
         {
             self.set_loan(now, key, None);
         }
-        if !self.is_mine(key) {
+        self.catch_up(now, key);
+        // A key that waits for room for its claim gets further reminders.
+        if !self.is_mine(key) || self.steps.is_unclaimed(key) {
             return;
         }
         if let Some(claim) = self.table.claim_mut(key) {
@@ -425,6 +448,10 @@ impl Handover {
         {
             self.queue.taken(from, key);
         }
+        if kind != AnswerKind::Wait {
+            self.consents.note(key, from);
+        }
+        self.catch_up(now, key);
         self.table.accept(now, from, answer, self.restart.history());
         let Some(claim) = self.table.claim_mut(key) else {
             return;
@@ -432,7 +459,10 @@ impl Handover {
         #[cfg(feature = "testing")]
         self.checks.note_answer(key, kind);
         match kind {
-            AnswerKind::Stopped => self.start(now, key, Knowledge::Certain),
+            AnswerKind::Stopped => {
+                claim.waiting.retain(|name| name != from);
+                self.start(now, key, Knowledge::Certain);
+            }
             _ if !claim.waiting.contains(from) => {}
             AnswerKind::Wait => {
                 claim.deadline = claim.give_up.min(now + self.options.claim_timeout)
@@ -488,18 +518,33 @@ impl Handover {
             }
         }
         if self.claims.remind_at.take_if(|at| *at <= now).is_some() {
-            for key in self.table.misplaced().keys() {
-                if let Some(owner) = self.table.owner(*key) {
-                    self.queue.acting(owner, *key);
-                }
-                self.claims.remind_at = Some(now + REMIND_INTERVAL);
+            self.remind(now);
+        }
+    }
+
+    /// Reminds the owners of the keys that still run here.
+    fn remind(&mut self, now: Instant) {
+        let misplaced = self.table.misplaced();
+        let keys_from = |from| misplaced.range(from..).map(|(key, _)| key);
+        for key in self
+            .claims
+            .reminders
+            .take(self.steps.limits.keys, keys_from)
+        {
+            if let Some(owner) = self.table.owner(key) {
+                self.queue.acting(owner, key);
             }
+        }
+        if !misplaced.is_empty() {
+            let is_midway = self.claims.reminders.is_midway();
+            self.claims.remind_at = Some(now + if is_midway { TICK } else { REMIND_INTERVAL });
         }
     }
 
     /// Sends unanswered claims again, and ends those whose time is over.
     fn check_claims(&mut self, now: Instant) {
         for key in self.table.claiming().clone() {
+            self.catch_up(now, key);
             let Some(claim) = self.table.claim_mut(key) else {
                 continue;
             };
@@ -535,15 +580,18 @@ impl Handover {
 
     /// Sends the states again whose new owners do not confirm them.
     fn hand_over_again(&mut self, now: Instant) {
-        for (
-            key,
-            Handed {
+        let unconfirmed = self.transfers.unconfirmed();
+        let keys_from = |from| unconfirmed.range(from..).map(|(key, _)| key);
+        for key in self
+            .claims
+            .transfers
+            .take(self.steps.limits.keys, keys_from)
+        {
+            let Handed {
                 to,
                 kind,
                 resend_at,
-            },
-        ) in self.transfers.unconfirmed().clone()
-        {
+            } = self.transfers.unconfirmed()[&key].clone();
             if resend_at > now {
                 continue;
             }

@@ -1,4 +1,4 @@
-//! The checks of the invariants in `mod.rs`, and of the finer rules that hold between the parts of a handover. They
+//! The checks of the invariants in `protocol.md`, and of the finer rules that hold between the parts of a handover. They
 //! exist only with the feature `testing`.
 
 use std::time::Instant;
@@ -84,7 +84,9 @@ pub(super) fn check(handover: &Handover) {
     let me = handover.members.me();
     let mut counted = [0; 5];
     for (key, entry) in table.iter() {
-        if let Some(rule) = broken_rule(handover, key, entry) {
+        if !handover.steps.is_unplaced(key)
+            && let Some(rule) = broken_rule(handover, key, entry)
+        {
             panic!("{me}: key {key} breaks the rule: {rule}");
         }
         match entry.role {
@@ -170,7 +172,9 @@ fn broken_rule(handover: &Handover, key: Key, entry: &Entry) -> Option<&'static 
     let options = &handover.options;
     let claim_max = options.claim_patience.max(options.claim_timeout);
     match &entry.role {
-        Role::Idle if is_mine && !handover.is_on_hold() => Some("the owner claims its key"),
+        Role::Idle if is_mine && !handover.is_on_hold() && !handover.steps.is_unclaimed(key) => {
+            Some("the owner claims its key")
+        }
         Role::Claiming(_) if !is_mine || !table.claiming().contains(&key) => {
             Some("a claim is the owner's, and is in the index")
         }

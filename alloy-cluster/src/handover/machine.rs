@@ -9,6 +9,7 @@ use bytes::Bytes;
 use super::ability::Ability;
 use super::affected::affected;
 use super::claims::Claims;
+use super::consent::Consents;
 use super::costs::Costs;
 use super::entry::{Entry, Role};
 use super::loans::Loan;
@@ -18,6 +19,7 @@ use super::placement::{Moved, Placement, Placer};
 use super::rules::Rules;
 use super::saved::Restart;
 use super::send_queue::SendQueue;
+use super::steps::Steps;
 use super::table::Table;
 use super::transfers::{Attached, Transfers};
 use super::types::{
@@ -31,8 +33,8 @@ use crate::sharding::balance::{KeyCost, Load, Workload};
 use crate::sharding::{Key, Sharder};
 
 /// A handover moves the keys of one group, with their states, between the nodes of a cluster. There is one
-/// instance per node and group. All nodes use the same group, sharder and options. The documentation of the
-/// module shows the states of a key.
+/// instance per node and group. All nodes use the same group, sharder and options. The page of
+/// [the module](crate::handovers) shows the messages and the states of a key.
 ///
 /// # Promises
 /// 1. While the views agree and messages arrive, no two nodes act on one key.
@@ -58,6 +60,8 @@ pub struct Handover {
     pub(super) table: Table,
     pub(super) transfers: Transfers,
     pub(super) claims: Claims,
+    pub(super) consents: Consents,
+    pub(super) steps: Steps,
     pub(super) queue: SendQueue,
     costs: Costs,
     /// The keys that other members have offered, until the caller polls them.
@@ -92,6 +96,8 @@ impl Handover {
             restart: Restart::default(),
             transfers: Transfers::default(),
             claims: Claims::default(),
+            consents: Consents::default(),
+            steps: Steps::default(),
             queue: SendQueue::default(),
             costs: Costs::default(),
             asked: BTreeSet::new(),
@@ -239,6 +245,10 @@ impl Handover {
         let Some(change) = change else { return };
         self.queue.retain(|name| view.member(name).is_some());
         self.transfers.follow(&view);
+        self.consents.clear();
+        if view.members().len() < change.before.members().len() {
+            self.table.limit_consenting(view.members().len());
+        }
         if change.is_interrupted {
             for key in self.table.keys_with(|entry| !entry.is_idle()) {
                 self.table.doubt(now, key);
@@ -655,7 +665,9 @@ impl Handover {
     /// Does all work that is due at `now`.
     pub fn handle_timeout(&mut self, now: Instant) {
         self.repeat(now);
-        self.table.replicate(now, &self.placer, &mut self.queue);
+        self.step(now);
+        self.table
+            .replicate(now, self.steps.limits, &self.placer, &mut self.queue);
         let is_over = self.restart.end_wait_alone(now);
         self.apply(now, Moved::all_if(is_over));
         let wait = self
@@ -673,6 +685,7 @@ impl Handover {
     /// Returns the time at which [`handle_timeout`](Handover::handle_timeout) has to be called next.
     pub fn poll_deadline(&self) -> Option<Instant> {
         let deadlines = [
+            self.step_deadline(),
             self.table.deadline(),
             self.restart.deadline(),
             self.members.recovered_at(),
@@ -874,6 +887,26 @@ impl Handover {
         self.placer
             .key_sets
             .move_round(now + 2 * crate::timeouts::ROUND_INTERVAL);
+    }
+
+    /// Returns the keys of the set.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn keys(&self) -> Vec<Key> {
+        self.table.wanted().collect()
+    }
+
+    /// Adds a key to the set. Unlike with [`update_keys`](Handover::update_keys), it keeps its zone.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn add_key(&mut self, now: Instant, key: Key) {
+        let moved = self.change_set(now, [key], []);
+        self.apply(now, moved);
+    }
+
+    /// Removes a key from the set.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn remove_key(&mut self, now: Instant, key: Key) {
+        let moved = self.change_set(now, [], [key]);
+        self.apply(now, moved);
     }
 
     /// Stops a key on which this node acts. It starts again with its last state if this node still owns it.

@@ -1,44 +1,7 @@
-//! Handover: a key moves to its new owner together with its state, such as the position in a file.
+//! Handover: a key moves to its new owner together with its state. `protocol.md` has the messages and the invariants, and
+//! is part of the public page `handovers`. `wire.rs` lists all messages.
 //!
-//! Kafka's consumers call this cooperative rebalancing (KIP-429): only the keys that move stop, and each stops before it
-//! starts elsewhere. Here no coordinator orders the move. Each node ranks the members for a key in its own view, and the
-//! first in rank *claims* the key. The second, its *successor*, gets a copy of the state, as a backup does from its primary.
-//!
-//! # Messages
-//! ```text
-//!   last owner              new owner              successor
-//!       <-------- claim ---------
-//!       --------- wait --------->                                 while the key is stopping
-//!       --- stopped, and state ->
-//!       <-------- taken ---------                                 a leaving node may now end
-//!                               ---- replicate ---->              by default at most every 250 ms
-//!                               <--- replicated ----
-//! ```
-//! When a member dies, the next view lacks it, so [`Handover::set_view`] finds a new first in rank for each of its keys.
-//! The new owner starts with the successor's copy, or asks all members if the copy may be outdated (`begin` in `claims.rs`).
-//! `wire.rs` lists all messages.
-//!
-//! The states of a key on one node:
-//! ```text
-//!          owner here                all asked have answered, or their time is over
-//!   idle ------------->  claiming  ------------------------------------------------>  acting
-//!    ^                     | owner elsewhere                                            |  claimed by the new owner,
-//!    +<--------------------+                                                            |  or not wanted any more
-//!    ^                                     handle_stopped                               v
-//!    +<-----------------------------------------------------------------------------  stopping
-//! ```
-//! Every node has the same table of keys and evaluates it with its own view. A key can be idle on
-//! this node because another node is acting on it.
-//!
-//! # Invariants
-//! 1. A node starts a key only when the last owner has stopped it or is gone, all that it has asked have answered, or their
-//!    time is over. So while views agree and messages arrive, no key runs twice. The timeout prefers work that is done twice
-//!    to work that is not done.
-//! 2. The version of a state is a term, which each new owner raises, and a sequence number. So the owners on the two sides
-//!    of a split can tell which state is newer when they meet. A key without a state can stay in term 0.
-//! 3. Every wait has a deadline, and every message may be lost or come twice.
-//!
-//! With the feature `testing`, `invariants.rs` checks one node's part of these, and finer rules: at each start of a key,
+//! With the feature `testing`, `invariants.rs` checks one node's part of the invariants, and finer rules: at each start of a key,
 //! and after each turn of the driver. `tests/simulated/invariants` checks the part that spans the members, on a network
 //! that loses and repeats messages: that no key runs twice, that each gets an owner, and that no old state wins.
 //!
@@ -64,6 +27,8 @@
 //! | `types.rs` | options, events, origins, versions, status |
 //! | `machine.rs` | [`Handover`]: the functions that the caller uses |
 //! | `claims.rs` | how a key changes its owner: who is asked, who answers what, when to start without an answer |
+//! | `consent.rs` | whether all members have answered for a key, which a leader has to know |
+//! | `steps.rs` | the limits of one call's work and of the open claims |
 //! | `driver.rs` | connects the handovers of a member with its cluster and the clock; the only file that uses the network |
 //! | `send_queue.rs` | the waiting messages for each peer, combined into large ones |
 //! | `store.rs` | the states on disk |
@@ -76,6 +41,7 @@ mod affected;
 #[cfg(feature = "tokio")]
 mod bundles;
 mod claims;
+mod consent;
 mod costs;
 #[cfg(feature = "tokio")]
 pub(crate) mod driver;
@@ -92,6 +58,7 @@ mod replicas;
 mod rules;
 mod saved;
 mod send_queue;
+mod steps;
 pub(crate) mod store;
 mod table;
 mod transfers;
@@ -100,6 +67,7 @@ mod wire;
 
 pub use machine::Handover;
 pub use placement::Placement;
+pub use steps::StepLimits;
 pub use types::{
     ATTACHMENT_BYTES_MAX, Activity, Event, HandoverOptions, HandoverStats, KeyProblem,
     KeyProblemKind, KeyStatus, Origin, STATE_BYTES_MAX, Trust, Version,

@@ -9,12 +9,14 @@ use std::time::{Duration, Instant};
 
 use super::placement::Placer;
 use super::send_queue::SendQueue;
+use super::steps::StepLimits;
 use super::table::Entries;
 use super::types::Version;
 use super::wire::{MESSAGE_BYTES, Message, StateCopy};
 use crate::membership::NodeName;
 use crate::sharding::Key;
-use crate::timeouts::CONFIRM_TIMEOUT;
+use crate::sweep::Sweep;
+use crate::timeouts::{CONFIRM_TIMEOUT, TICK};
 
 /// Largest number of batches that wait for an acknowledgement. The keys of older batches are sent
 /// again.
@@ -31,10 +33,14 @@ pub(super) struct Replicas {
     next_batch: u64,
     flushed_at: Option<Instant>,
     flush_at: Option<Instant>,
+    sweep: Sweep,
+    /// True while the next copies wait for the acknowledgement of earlier ones.
+    is_congested: bool,
 }
 
 struct Batch {
     to: NodeName,
+    sent_at: Instant,
     versions: Vec<(Key, Version)>,
 }
 
@@ -78,6 +84,7 @@ impl Replicas {
     pub(super) fn flush(
         &mut self,
         now: Instant,
+        limits: StepLimits,
         me: &NodeName,
         entries: &Entries,
         placer: Option<&Placer>,
@@ -87,28 +94,31 @@ impl Replicas {
             return;
         }
         self.flushed_at = Some(now);
+        self.is_congested = self.open_copies(now) >= limits.open;
+        if self.is_congested {
+            self.flush_at = Some(now + TICK);
+            return;
+        }
         let mut outgoing: BTreeMap<NodeName, Vec<(Key, StateCopy)>> = BTreeMap::new();
-        self.changed.retain(|key| {
-            let Some(entry) = entries.get(key).filter(|entry| entry.acts()) else {
-                return false;
+        for key in self
+            .sweep
+            .take(limits.keys, |from| self.changed.range(from..))
+        {
+            let Some((keeper, copy)) = copy_to_send(me, entries, key) else {
+                self.changed.remove(&key);
+                continue;
             };
-            let (Some(held), Some(keeper)) = (&entry.copy, entry.seats.keeper(me)) else {
-                return false;
-            };
-            let copy = &held.copy;
-            let is_in_flight = self.sent.get(key).is_some_and(|(version, at)| {
+            let is_in_flight = self.sent.get(&key).is_some_and(|(version, at)| {
                 *version == copy.version && now < *at + CONFIRM_TIMEOUT
             });
-            if copy.state.is_some() && !is_in_flight {
-                self.sent.insert(*key, (copy.version, now));
+            if !is_in_flight {
+                self.sent.insert(key, (copy.version, now));
                 outgoing
                     .entry(keeper.clone())
                     .or_default()
-                    .push((*key, copy.clone()));
+                    .push((key, copy.clone()));
             }
-            copy.state.is_some()
-        });
-        self.sent.retain(|key, _| self.changed.contains(key));
+        }
         if let Some(placer) = placer {
             for (keeper, copies) in outgoing.clone() {
                 for (key, copy) in copies {
@@ -120,14 +130,32 @@ impl Replicas {
             }
         }
         for (to, copies) in outgoing {
-            self.send_batches(&to, copies, queue);
+            self.send_batches(now, &to, copies, queue);
         }
+        if self.sweep.is_midway() {
+            self.flush_at = Some(now);
+            return;
+        }
+        self.sent.retain(|key, _| self.changed.contains(key));
         if !self.changed.is_empty() {
             self.flush_at = Some(now + self.interval);
         }
     }
 
-    fn send_batches(&mut self, to: &NodeName, all: Vec<(Key, StateCopy)>, queue: &mut SendQueue) {
+    /// Returns the number of copies whose acknowledgement is still expected.
+    fn open_copies(&self, now: Instant) -> usize {
+        let newest = self.batches.values().rev();
+        let open = newest.take_while(|batch| now < batch.sent_at + CONFIRM_TIMEOUT);
+        open.map(|batch| batch.versions.len()).sum()
+    }
+
+    fn send_batches(
+        &mut self,
+        now: Instant,
+        to: &NodeName,
+        all: Vec<(Key, StateCopy)>,
+        queue: &mut SendQueue,
+    ) {
         let mut all = all.into_iter().peekable();
         while all.peek().is_some() {
             let mut bytes = 0;
@@ -149,6 +177,7 @@ impl Replicas {
                 batch,
                 Batch {
                     to: to.clone(),
+                    sent_at: now,
                     versions,
                 },
             );
@@ -170,6 +199,9 @@ impl Replicas {
         else {
             return;
         };
+        if self.is_congested {
+            self.flush_at = self.flushed_at;
+        }
         for (key, version) in batch.versions {
             // An acknowledgement from an earlier term of this node says nothing about the current state.
             if let Some(entry) = entries.get(&key)
@@ -185,4 +217,18 @@ impl Replicas {
             }
         }
     }
+}
+
+/// Returns the state of a key on which this node acts, with the member that keeps its copy.
+fn copy_to_send<'a>(
+    me: &NodeName,
+    entries: &'a Entries,
+    key: Key,
+) -> Option<(&'a NodeName, &'a StateCopy)> {
+    let entry = entries.get(&key).filter(|entry| entry.acts())?;
+    let held = entry
+        .copy
+        .as_ref()
+        .filter(|held| held.copy.state.is_some())?;
+    Some((entry.seats.keeper(me)?, &held.copy))
 }

@@ -11,6 +11,7 @@ use super::placement::{Placer, Seats};
 use super::replicas::Replicas;
 use super::saved::History;
 use super::send_queue::SendQueue;
+use super::steps::StepLimits;
 use super::types::{Event, HandoverOptions, HandoverStats, Origin, STATE_BYTES_MAX, Version};
 use super::wire::{Answer, AnswerKind, StateCopy};
 use crate::membership::NodeName;
@@ -173,6 +174,10 @@ impl Table {
         event
     }
 
+    pub(super) fn waiting_events(&self) -> usize {
+        self.events.len()
+    }
+
     pub(super) fn poll_unsaved(&mut self) -> Option<Key> {
         self.unsaved.as_mut()?.pop_first()
     }
@@ -264,6 +269,19 @@ impl Table {
     /// Notes that a member is gone that may have a state of the key.
     pub(super) fn note_lost_state(&mut self, key: Key) {
         known(&mut self.entries, key).may_lack_state = true;
+    }
+
+    /// Notes the number of members, this node included, that know that only this node acts on the key.
+    pub(super) fn set_consenting(&mut self, key: Key, members: usize) {
+        known(&mut self.entries, key).consenting = u16::try_from(members).unwrap_or(u16::MAX);
+    }
+
+    /// Notes that the view has shrunk to this size. The members that are gone may start the keys, too.
+    pub(super) fn limit_consenting(&mut self, members: usize) {
+        let members = u16::try_from(members).unwrap_or(u16::MAX);
+        for entry in self.entries.values_mut() {
+            entry.consenting = entry.consenting.min(members);
+        }
     }
 
     /// Notes an interruption. The answers to a claim are outdated, and another member may act on a started key.
@@ -500,10 +518,16 @@ impl Table {
         }
     }
 
-    pub(super) fn replicate(&mut self, now: Instant, placer: &Placer, queue: &mut SendQueue) {
+    pub(super) fn replicate(
+        &mut self,
+        now: Instant,
+        limits: StepLimits,
+        placer: &Placer,
+        queue: &mut SendQueue,
+    ) {
         let second_copies = self.unsaved.is_some().then_some(placer);
         self.replicas
-            .flush(now, &self.me, &self.entries, second_copies, queue);
+            .flush(now, limits, &self.me, &self.entries, second_copies, queue);
     }
 
     pub(super) fn handle_replicated(&mut self, from: &NodeName, batch: u64) {

@@ -2,6 +2,8 @@
 //!
 //! A node that no longer hears any other node takes over no keys for [`Timing::isolation_patience`]. With a [`Hint`] of
 //! the last view, the same protection applies after a restart.
+//!
+#![doc = include_str!("swim/protocol.md")]
 
 // | file | content |
 // | --- | --- |

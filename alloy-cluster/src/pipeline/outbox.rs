@@ -5,12 +5,15 @@
 //! | `folder.rs`, `logs.rs`, `record.rs` | the logs |
 //! | `reader.rs`, `queue.rs`, `requests.rs`, `reply.rs` | the way of the records to the sink |
 //! | `key_progress.rs`, `sources.rs`, `checkpoint.rs`, `unknown.rs` | the progress of keys, and the numbers of their records |
+//! | `lags.rs` | the age of each key's undelivered records |
 //! | `missing.rs`, `departure.rs` | the records that are gone with other members, and the end of an outbox |
 
 pub(crate) mod checkpoint;
 mod departure;
 mod folder;
 mod key_progress;
+#[cfg(feature = "tokio")]
+mod lags;
 mod logs;
 mod missing;
 mod queue;
@@ -33,6 +36,8 @@ use self::departure::Departure;
 pub use self::folder::{Directory, LogFolder, Place};
 pub use self::key_progress::KeyEvent;
 use self::key_progress::KeyProgress;
+#[cfg(feature = "tokio")]
+pub(crate) use self::lags::Lags;
 use self::logs::Logs;
 use self::missing::Missing;
 pub use self::record::Outgoing;
@@ -418,6 +423,21 @@ impl Outbox {
     /// Returns the sequences of the records that the next start of the key would read again, while it runs.
     pub(super) fn undelivered(&self, key: Key) -> Option<std::ops::Range<u64>> {
         self.sources.undelivered(key)
+    }
+
+    pub(super) fn new_lags(&self) -> Lags {
+        Lags::new(self.own.clone())
+    }
+
+    /// Returns the keys of a request that this reply does not report as stored.
+    pub(super) fn unstored_keys(&self, id: u64, reply: &Reply) -> Vec<(Key, KeyResult)> {
+        let results = self
+            .requests
+            .keys_of(id)
+            .map(|key| (key, reply.result(key)));
+        results
+            .filter(|(_, result)| *result != KeyResult::Stored)
+            .collect()
     }
 
     pub(super) fn set_error(&mut self, error: String) {

@@ -215,8 +215,8 @@ impl<F: LogFolder, T: Clone + Send + 'static> Pipeline<F, T> {
         .await
     }
 
-    /// Runs jobs that return a `Result`, as [`run`](Pipeline::run) does. After an error, a job starts again a second after its
-    /// records are delivered or given up. The error shows in [`DeliveryStatus::last_error`] and in the node's events, unless
+    /// Runs jobs that return a `Result`, as [`run`](Pipeline::run) does. After an error, a job starts again once its
+    /// records are delivered or given up, after the [pause of a worker](Worker). The error shows in [`DeliveryStatus::last_error`] and in the node's events, unless
     /// the job was told to stop. If all jobs of this member keep failing while other members deliver, its keys move to those.
     ///
     /// # Errors

@@ -6,10 +6,12 @@
 //! | `key_state.rs` | the state and the stop signal that a job gets |
 //! | `session.rs` | the loop of a running worker, and its departure |
 //! | `jobs.rs` | the tasks of the jobs, with their deadlines |
+//! | `faults.rs` | the last error of each key, and the back-off of its job |
 //! | `saver.rs` | the calls of the store |
 //! | `shared.rs` | the handover that all these use |
 //! | `registry.rs` | the workers of one member, and their driver |
 
+mod faults;
 mod handle;
 mod jobs;
 mod key_state;
@@ -28,8 +30,8 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::timeout;
 
-use self::handle::Items;
-pub use self::handle::{JobStats, WorkerHandle};
+use self::handle::{Items, Removed};
+pub use self::handle::{JobStats, KeyReport, WorkerHandle};
 #[cfg(feature = "wal")]
 pub(crate) use self::jobs::panic_message;
 use self::jobs::{Jobs, Work};
@@ -61,7 +63,8 @@ const LAST_SAVE_MAX: Duration = Duration::from_secs(10);
 /// state and returns; only then the next owner starts.
 ///
 /// - A job that returns by itself is done: it starts again only on another member.
-/// - A job that panics or [returns an error](Worker::try_run) is started again after a second, with its last state.
+/// - A job that panics or [returns an error](Worker::try_run) is started again with its last state, after 1 to 2 s. The
+///   pause grows to between 4 and 8 s while the job keeps failing without saving a state.
 /// - A job that does not stop [in time](Worker::with_stop_patience) is aborted. The next owner gets its last state.
 /// - If jobs report their [costs](KeyState::set_cost), a few keys move so that all members have about the same load.
 ///
@@ -173,7 +176,7 @@ impl<T: Clone + Send + 'static> Worker<T> {
         handover.set_keys(Instant::now(), items.keys().copied());
         Worker::assemble(
             Shared::new(name, cluster, handover),
-            Items::Table(items, BTreeMap::new()),
+            Items::Table(items, Removed::default()),
         )
     }
 
@@ -264,7 +267,7 @@ impl<T: Clone + Send + 'static> Worker<T> {
     }
 
     /// Runs jobs that return a `Result`, as [`run`](Worker::run) does. An error is [reported](crate::WorkerReportKind::JobFailed),
-    /// and the job starts again after a second, with its last state.
+    /// and the job starts again after a pause, with its last state.
     ///
     /// # Errors
     /// Those of [`run`](Worker::run).

@@ -1,8 +1,4 @@
-//! Sharding: which member owns a key in a view. This module does no I/O.
-//!
-//! The owner is a function of the key and the view, so members with the same view agree without any message. The default
-//! is rendezvous hashing. When a member leaves, only its keys move, and each goes to its own second in rank, so the load
-//! spreads over all members.
+//! Sharding: which member owns a key in a view. This module does no I/O. `protocol.md` is part of the public page `ownership`.
 //!
 //! | file | content |
 //! | --- | --- |

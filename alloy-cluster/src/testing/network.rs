@@ -16,7 +16,7 @@ use super::options::NetworkOptions;
 use super::shared_views::SharedViews;
 use super::simulated::{Delivery, Simulated};
 use super::worker::{CostOf, STEP, Started, Worker};
-use crate::handover::{Handover, HandoverOptions};
+use crate::handover::{Handover, HandoverOptions, StepLimits};
 use crate::membership::swim::Everybody;
 use crate::membership::wire::seal::KeyRing;
 use crate::membership::wire::versions::Versions;
@@ -62,6 +62,7 @@ pub struct Network {
     /// The versions of the protocol that new nodes speak, and their sharder.
     speaks: Versions,
     sharder: Arc<dyn Sharder>,
+    limits: StepLimits,
     next_port: u32,
 }
 
@@ -102,6 +103,7 @@ impl Network {
             keys: (0..keys).collect(),
             speaks: Versions::SPOKEN,
             sharder: Arc::new(Rendezvous),
+            limits: StepLimits::default(),
             next_port: 1,
         }
     }
@@ -117,6 +119,12 @@ impl Network {
             lowest: *versions.start(),
             highest: *versions.end(),
         };
+    }
+
+    /// Makes all nodes that are started from now on work in steps with these limits.
+    #[doc(hidden)]
+    pub fn limit_steps(&mut self, limits: StepLimits) {
+        self.limits = limits;
     }
 
     /// Makes all nodes that are started from now on use this sharder.
@@ -215,6 +223,7 @@ impl Network {
             HandoverOptions::default(),
             self.sharder.clone(),
         );
+        handover.limit_steps(self.limits);
         handover.set_keys_and_zones(
             self.now,
             self.keys.iter().copied(),

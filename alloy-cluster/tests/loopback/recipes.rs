@@ -1,5 +1,10 @@
-//! The README's ways to share keys and to have one leader, with several members.
+//! The README's ways to share keys and to have one leader, with several members. Each file in `recipes/` runs the text of
+//! one recipe, and `tidy` compares that with its page.
 #![allow(clippy::unwrap_used)]
+
+mod leader;
+mod outbox;
+mod pages;
 
 use std::io;
 use std::net::SocketAddr;

@@ -12,6 +12,7 @@ mod health;
 mod interruptions;
 mod invariants;
 mod isolation;
+mod leaders;
 mod loans;
 mod names;
 mod saved;

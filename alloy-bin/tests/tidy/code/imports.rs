@@ -12,6 +12,7 @@ const ORDER: [(&str, &[&str]); 2] = [
         &[
             "membership error hash lock timeouts timers worker_report",
             "sharding",
+            "sweep",
             "handover",
             "dispatch",
             "pipeline",

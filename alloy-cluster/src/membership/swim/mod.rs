@@ -1,26 +1,5 @@
-//! Membership by SWIM (Das, Gupta and Motivala, 2002): a layer around the `foca` crate, without I/O.
-//!
-//! A node pings a random member. Without an answer it asks others to ping that member, and then suspects it. A suspect
-//! that is alive objects with a higher counter, which the paper calls incarnation; any other is declared down. All such news travels by gossip,
-//! so no node talks to all others.
-//!
-//! # Messages
-//! | message | transport | purpose |
-//! | --- | --- | --- |
-//! | ping, indirect ping, gossip | UDP | SWIM itself, as foca implements it |
-//! | heartbeat | UDP | gives the detection a time limit, which random probes have only on average |
-//! | attributes | in gossip | the phase, zone, weight and versions of a member |
-//! | full state | TCP | anti-entropy: a node that joins, or whose view differs for too long, gets all members at once |
-//!
-//! # Invariants
-//! 1. A view has one life of each name. If two processes claim a name, one of them withdraws.
-//! 2. A suspect is told directly before it is declared down, so lost gossip does not remove a living member.
-//! 3. A node that hears none of two or more members keeps its view for a while. It is more likely cut off than the only
-//!    survivor, and would otherwise take over all keys.
-//! 4. A node notices when it was silent for long enough to be replaced. Its lease then ends, and it claims its keys again.
-//!
-//! Views only converge; there is no consensus on them. An agent that needed a majority would stop in exactly the outages
-//! that it has to record.
+//! Membership by SWIM: a layer around the `foca` crate, without I/O. `protocol.md` has the messages and the invariants, and is
+//! part of the public page `membership`.
 //!
 //! # Files
 //! | file | purpose |

@@ -30,7 +30,7 @@ pub enum KeyResult {
 pub struct Reply {
     others: KeyResult,
     by_key: BTreeMap<Key, KeyResult>,
-    pub(super) error: Option<String>,
+    pub(crate) error: Option<String>,
 }
 
 impl Reply {

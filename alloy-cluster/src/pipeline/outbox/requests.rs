@@ -157,6 +157,12 @@ impl Requests {
         self.keys_in_flight.contains(&key)
     }
 
+    #[cfg(feature = "tokio")]
+    pub(super) fn keys_of(&self, id: u64) -> impl Iterator<Item = Key> {
+        let request = self.in_flight.get(&id).into_iter();
+        request.flat_map(|request| request.counts.iter().map(|(turn, _)| turn.key))
+    }
+
     pub(super) fn ids(&self) -> impl Iterator<Item = u64> {
         self.in_flight.keys().copied()
     }

@@ -14,7 +14,11 @@ use super::key_progress::KeyEvent;
 use super::record::{Header, Kind};
 use crate::dispatch::dispatcher::OpenLog;
 use crate::sharding::Key;
+use crate::sweep::Sweep;
 use crate::timeouts::{ANSWER_TIMEOUT, FLUSH_TIMEOUT, TICK};
+
+/// The most keys that are checked for lost records in a tick. So each of 100,000 keys is checked every 10 s.
+const CHECKED_KEYS_MAX: usize = 1024;
 
 /// The way in which the undelivered records of a key survive the failure of its owner.
 #[doc(hidden)]
@@ -34,6 +38,7 @@ pub(super) struct Sources {
     /// The replayed keys that stop, each with the time at which it gets no further request.
     stopping: BTreeMap<Key, Instant>,
     checked_at: Option<Instant>,
+    checks: Sweep,
     pub(super) events: VecDeque<KeyEvent>,
     /// The replayed keys whose jobs have to start again, because the log has lost records of them.
     pub(super) rewinds: Vec<Key>,
@@ -200,11 +205,13 @@ impl Sources {
             return;
         }
         self.checked_at = Some(now);
-        for (key, source) in &mut self.running {
+        let keys_from = |from| self.running.range(from..).map(|(key, _)| key);
+        for key in self.checks.take(CHECKED_KEYS_MAX, keys_from) {
+            let source = self.running.get_mut(&key).expect("it was just found");
             let oldest = source.undelivered.front();
             if oldest.is_some_and(|batch| own.is_delivered(batch.end - 1)) {
                 source.undelivered.clear();
-                self.rewinds.push(*key);
+                self.rewinds.push(key);
             }
         }
     }

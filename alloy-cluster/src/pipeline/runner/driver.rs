@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -15,19 +15,21 @@ use super::failing_jobs::FailingJobs;
 use super::output::{AppendError, Job};
 use crate::dispatch::dispatcher::DeliveryStatus;
 use crate::handover::STATE_BYTES_MAX;
-use crate::membership::Membership;
+use crate::lock::lock;
 use crate::membership::net::{Cluster, Incoming};
+use crate::membership::{Membership, NodeName};
 use crate::pipeline::outbox::checkpoint::HEADER_BYTES;
-use crate::pipeline::outbox::{KeyEvent, Outbox, Reply, Syncer};
+use crate::pipeline::outbox::{KeyEvent, KeyResult, Lags, Outbox, Reply, Syncer};
 use crate::pipeline::worker::WorkerHandle;
 use crate::sharding::Key;
 use crate::timeouts::{HEALTH_INTERVAL, NEVER};
 
 /// The interval of syncs.
 const SYNC_INTERVAL: Duration = Duration::from_millis(200);
-/// The most commands that wait for the outbox. A job has one at a time. Some work between two turns grows with the keys, so a
-/// turn takes all commands: with a limit below the number of keys, a start or a stop of all jobs would cost their square.
+/// The most commands that wait for the outbox. A job has one at a time.
 pub(super) const COMMANDS_MAX: usize = 1 << 18;
+/// The most commands of one turn. Each reply wakes a job, and the task of the handover has to queue behind these.
+const TURN_COMMANDS_MAX: usize = 2048;
 
 /// An input of the outbox. A job that is aborted does not read its reply.
 #[derive(Debug)]
@@ -65,7 +67,9 @@ pub(super) struct Driver {
 struct Turn {
     outbox: Outbox,
     cluster: Cluster,
-    channel: String,
+    /// The messages to send.
+    messages: Vec<(NodeName, Bytes)>,
+    lags: Arc<Mutex<Lags>>,
     numbering: Option<Numbering>,
     /// The last job of each key.
     running: BTreeMap<Key, Running>,
@@ -76,6 +80,7 @@ struct Turn {
     failed_appends: u64,
     failing_jobs: FailingJobs,
     leaving: Option<(Instant, oneshot::Sender<DeliveryStatus>)>,
+    has_left: Option<oneshot::Sender<DeliveryStatus>>,
 }
 
 struct Running {
@@ -101,17 +106,21 @@ impl Driver {
         outbox: Outbox,
         worker: WorkerHandle<T>,
     ) -> Infallible {
+        let lags = Arc::new(Mutex::new(outbox.new_lags()));
+        worker.set_lags(Arc::downgrade(&lags));
         let mut turn = Box::new(Turn {
             numbering: self.numbering,
             outbox,
             cluster: self.cluster,
-            channel: self.channel,
+            messages: Vec::new(),
+            lags,
             running: BTreeMap::new(),
             ended: Vec::new(),
             removed_records: 0,
             failed_appends: 0,
             failing_jobs: FailingJobs::default(),
             leaving: None,
+            has_left: None,
         });
         let mut report_at = Instant::now();
         let mut commands = Vec::new();
@@ -120,6 +129,14 @@ impl Driver {
             (calls, turn) = blocking(move || (turn.take(commands), turn)).await;
             // The receiver lives as long as this loop.
             let _ = self.calls.send(calls);
+            // NOTE: A task that a blocking thread wakes waits behind all jobs, and the node's task must not.
+            for (to, message) in turn.messages.drain(..) {
+                turn.cluster.send(&to, &self.channel, message);
+            }
+            // The pipeline can end with this reply, so it follows the last messages.
+            if let Some(reply) = turn.has_left.take() {
+                let _ = reply.send(turn.status());
+            }
             for job in turn.ended.drain(..) {
                 if worker.item(job.state.key()).is_none() {
                     let undelivered = job.undelivered.borrow();
@@ -134,6 +151,7 @@ impl Driver {
                 }
                 turn.forget_aborted_jobs();
                 turn.free_full_log();
+                lock(&turn.lags).forget_delivered();
                 let owned = worker.stats().acting;
                 turn.report_failing_jobs(&worker, owned);
                 let mut status = turn.status();
@@ -149,7 +167,7 @@ impl Driver {
                 tokio::select! {
                     Some(reply) = self.replies.recv() => commands.push(reply),
                     Some(message) = self.messages.recv() => commands.push(Command::Message(message)),
-                    _ = self.commands.recv_many(&mut commands, COMMANDS_MAX) => {}
+                    _ = self.commands.recv_many(&mut commands, TURN_COMMANDS_MAX) => {}
                 }
             };
             let _due = timeout_at(turn.outbox.dispatcher().poll_deadline().into(), next).await;
@@ -183,8 +201,8 @@ impl Turn {
         while let Some(key) = self.outbox.poll_rewind() {
             self.restart(key);
         }
-        while let Some((to, message)) = self.outbox.dispatcher_mut().poll_message() {
-            self.cluster.send(&to, &self.channel, message);
+        while let Some(message) = self.outbox.dispatcher_mut().poll_message() {
+            self.messages.push(message);
         }
         let outbox = &self.outbox;
         if let Some((_, reply)) = self
@@ -193,7 +211,7 @@ impl Turn {
         {
             // A disk that fails now has been reported before, and the next start finds what it has kept.
             let _ = outbox.syncer().sync(wall_ms());
-            let _ = reply.send(self.status());
+            self.has_left = Some(reply);
         }
         Calls {
             new: std::iter::from_fn(|| self.outbox.poll_request(now)).collect(),
@@ -216,6 +234,7 @@ impl Turn {
                     && !matches!(error, AppendError::NotOwner)
                 {
                     self.failed_appends += 1;
+                    job.state.note_error(now, error.to_string().into());
                     self.outbox
                         .set_error(format!("key {} cannot append: {error}", job.state.key()));
                 }
@@ -238,10 +257,27 @@ impl Turn {
                 let dispatcher = self.outbox.dispatcher_mut();
                 dispatcher.handle_message(now, &from, payload);
             }
-            Command::Reply(id, reply) => self.outbox.handle_reply(now, id, reply),
+            Command::Reply(id, reply) => {
+                self.note_errors(now, id, &reply);
+                self.outbox.handle_reply(now, id, reply);
+            }
             Command::Leave(deadline, reply) => {
                 self.outbox.leave(now);
                 self.leaving = Some((deadline, reply));
+            }
+        }
+    }
+
+    /// Notes the error of each key whose records the sink has not stored.
+    fn note_errors(&self, now: Instant, id: u64, reply: &Reply) {
+        let error: Option<Arc<str>> = reply.error.as_deref().map(Arc::from);
+        for (key, result) in self.outbox.unstored_keys(id, reply) {
+            let error = error.clone().unwrap_or_else(|| match result {
+                KeyResult::Refused => "the sink has refused records".into(),
+                _ => "the sink has asked for a retry".into(),
+            });
+            if let Some(running) = self.running.get(&key) {
+                running.job.state.note_error(now, error);
             }
         }
     }
@@ -261,6 +297,7 @@ impl Turn {
         {
             self.failing_jobs.handle_failed(now, key, last.started);
         }
+        self.failing_jobs.handle_started(now, key);
         let Some(numbering) = self.numbering else {
             // A job that was aborted may have left progress, which is older than that of this one.
             self.outbox.forget_key(key);
@@ -312,6 +349,10 @@ impl Turn {
             .append_at(now, key, records, positions, Some(progress))?;
         running.position = last;
         self.failing_jobs.handle_appended(key);
+        job.state.note_progress();
+        if !records.is_empty() {
+            lock(&self.lags).handle_appended(now, key);
+        }
         job.follow(&self.outbox);
         Ok(())
     }
@@ -324,7 +365,9 @@ impl Turn {
         // A job that polls an idle source appends the same progress again and again.
         if saved.as_ref() != Some(&state) {
             *saved = Some(state.clone());
-            job.state.save(state).expect("its length is checked");
+            job.state
+                .save_quietly(state)
+                .expect("its length is checked");
         }
     }
 

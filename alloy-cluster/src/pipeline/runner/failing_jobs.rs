@@ -1,7 +1,7 @@
 //! [`FailingJobs`]: the keys of a pipeline whose jobs keep failing, and for how long.
 //!
 //! A job works again when it has appended. A job without new records shows no success, so it also counts as working once it
-//! has run twice as long as its last attempt.
+//! has run twice as long as its last attempt. In the pause before its next attempt, it counts as failing.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -19,8 +19,10 @@ pub(super) struct FailingJobs(BTreeMap<Key, Failures>);
 struct Failures {
     first: Instant,
     last: Instant,
-    /// The time by which the next attempt would have failed, too.
-    until: Instant,
+    /// The time in which the next attempt would fail, too.
+    patience: Duration,
+    /// The start of that attempt.
+    restarted: Option<Instant>,
 }
 
 impl FailingJobs {
@@ -28,9 +30,16 @@ impl FailingJobs {
         let failures = Failures {
             first: self.0.get(&key).map_or(now, |failures| failures.first),
             last: now,
-            until: now + ANSWER_TIMEOUT + 2 * (now - started).min(ATTEMPT_MAX),
+            patience: ANSWER_TIMEOUT + 2 * (now - started).min(ATTEMPT_MAX),
+            restarted: None,
         };
         self.0.insert(key, failures);
+    }
+
+    pub(super) fn handle_started(&mut self, now: Instant, key: Key) {
+        if let Some(failures) = self.0.get_mut(&key) {
+            failures.restarted.get_or_insert(now);
+        }
     }
 
     pub(super) fn handle_appended(&mut self, key: Key) {
@@ -39,8 +48,14 @@ impl FailingJobs {
 
     /// Forgets the jobs that have not failed again, and the keys that have left this member.
     pub(super) fn expire(&mut self, now: Instant, is_owned: impl Fn(Key) -> bool) {
-        self.0
-            .retain(|key, failures| now < failures.until && is_owned(*key));
+        self.0.retain(|key, failures| {
+            match failures.restarted {
+                Some(at) if now >= at + failures.patience => return false,
+                Some(_) => {}
+                None => failures.last = now,
+            }
+            is_owned(*key)
+        });
     }
 
     pub(super) fn len(&self) -> usize {
@@ -76,6 +91,8 @@ mod tests {
         for _ in 0..3 {
             let started = now + SECOND;
             now = started + attempt;
+            jobs.handle_started(started, 1);
+            jobs.handle_started(started, 2);
             jobs.expire(now, |_| true);
             jobs.handle_failed(now, 1, started);
             jobs.handle_failed(now, 2, started);
@@ -88,9 +105,18 @@ mod tests {
         for seconds in [0, 30, 127] {
             let (mut jobs, now) = failing(seconds * SECOND);
             assert_eq!(jobs.all_for(2), 2 * (seconds + 1) * SECOND);
+            jobs.handle_started(now, 1);
+            jobs.handle_started(now, 2);
             jobs.expire(now + (5 + 2 * seconds) * SECOND, |_| true);
             assert_eq!((jobs.len(), jobs.longest()), (0, Duration::ZERO));
         }
+    }
+
+    #[test]
+    fn a_job_counts_as_failing_during_its_back_off() {
+        let (mut jobs, now) = failing(Duration::ZERO);
+        jobs.expire(now + 8 * SECOND, |_| true);
+        assert_eq!(jobs.all_for(2), 10 * SECOND);
     }
 
     #[test]

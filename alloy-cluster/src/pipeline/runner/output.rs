@@ -42,7 +42,7 @@ pub(super) struct Job {
 }
 
 /// The reason why records were not appended. The progress has not changed either. [`Output::append_at`] may have appended its
-/// first records.
+/// first records, unless their positions are the reason.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AppendError {
@@ -112,11 +112,12 @@ impl Output {
         &self.job.state
     }
 
-    /// Appends records with their [positions](crate::delivery::Outgoing::position) in the source, which have to rise. There
+    /// Appends records with their [positions](crate::delivery::Outgoing::position) in the source, which have to rise. If the
+    /// sink skips records by their positions, a record must have the same position whenever it is read. There
     /// may be any number of records. The call waits as [`append`](Output::append) does.
     ///
     /// # Errors
-    /// See [`AppendError`]. The first records may be appended then. Return the error from the job, so that it
+    /// See [`AppendError`]. If a position does not rise, nothing is appended. After another error, the first records may be. Return the error from the job, so that it
     /// [starts again](super::Pipeline::try_run) at the position that the sink has.
     pub async fn append_at(
         &self,
@@ -126,6 +127,14 @@ impl Output {
             .into_iter()
             .map(|(at, record)| (at, record.into()))
             .collect();
+        // IMPORTANT: If a part were appended first, the sink's mark could pass a record that is never sent.
+        if let Some(pair) = records.windows(2).find(|pair| pair[0].0 >= pair[1].0) {
+            let positions = pair.iter().map(|(position, _)| *position).collect();
+            // The outbox refuses this pair, and counts that.
+            return self
+                .append_part(vec![Bytes::new(); 2], positions, Bytes::new())
+                .await;
+        }
         let largest = records
             .iter()
             .map(|(_, record)| record.len())

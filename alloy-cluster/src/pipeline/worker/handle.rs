@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
 use super::shared::{Shared, lock};
 use crate::handover::driver::Group;
-use crate::handover::{Handover, HandoverStats, KeyProblem, Placement, Version};
+use crate::handover::{Activity, Handover, HandoverStats, KeyProblem, Placement, Version};
+use crate::membership::NodeName;
 use crate::sharding::Key;
 use crate::sharding::balance::MemberLoad;
 
@@ -32,8 +33,41 @@ impl<T> std::fmt::Debug for WorkerHandle<T> {
 pub(super) enum Items<T> {
     /// Each key is its own item.
     Keys(fn(Key) -> T),
-    /// The current items, and the removed ones whose keys the handover still knows.
-    Table(BTreeMap<Key, T>, BTreeMap<Key, T>),
+    /// The current items, and the removed ones.
+    Table(BTreeMap<Key, T>, Removed<T>),
+}
+
+/// The removed items whose keys the handover may still know.
+pub(super) struct Removed<T> {
+    items: BTreeMap<Key, T>,
+    /// The number of items after the last search for forgotten keys. The next one follows when it has doubled.
+    kept: usize,
+}
+
+impl<T> Default for Removed<T> {
+    fn default() -> Self {
+        Removed {
+            items: BTreeMap::new(),
+            kept: 0,
+        }
+    }
+}
+
+/// The state of one key, as this member knows it. Only the member that runs the key knows its lag and its errors.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct KeyReport {
+    /// The member that owns the key in this member's view.
+    pub owner: Option<NodeName>,
+    /// What this member does for the key.
+    pub activity: Activity,
+    /// The age of the oldest undelivered record that a pipeline has appended for the key since this process has started, or
+    /// zero. Rows that the job has not read yet do not count.
+    pub lag: Duration,
+    /// The last error or panic of the job, or the last error of an append or of the sink, since the key has started here.
+    pub last_error: Option<String>,
+    /// The time of that error. The error stays when the key works again.
+    pub last_error_at: Option<Instant>,
 }
 
 /// The current numbers of a worker's jobs on this node, and its faults since its start.
@@ -66,6 +100,11 @@ impl WorkerHandle {
         self.shared
             .change(|handover, now| handover.set_keys(now, keys));
     }
+
+    /// Adds one key, and leaves the others as they are. Add it on all members.
+    pub fn insert_key(&self, key: Key) {
+        self.insert_item(key, key);
+    }
 }
 
 impl<T> WorkerHandle<T> {
@@ -95,7 +134,7 @@ impl<T> WorkerHandle<T> {
             .collect();
         let mut removed = BTreeMap::new();
         if let Items::Table(old, older) = &mut *items {
-            removed.append(older);
+            removed.append(&mut older.items);
             removed.append(old);
         }
         self.shared.change(|handover, now| {
@@ -105,7 +144,79 @@ impl<T> WorkerHandle<T> {
                 .for_each(|key| handover.restart_key(now, key));
             handover.set_keys(now, new.keys().copied());
         });
+        let removed = Removed {
+            kept: removed.len(),
+            items: removed,
+        };
         *items = Items::Table(new, removed);
+    }
+
+    /// Adds or replaces one item, as [`set_items`](WorkerHandle::set_items) does, and leaves the others as they are. Do so on
+    /// all members. The time of the call does not depend on the number of items.
+    pub fn insert_item(&self, key: Key, item: T)
+    where
+        T: PartialEq,
+    {
+        let mut items = lock(&self.items);
+        if let Items::Keys(item_of) = *items
+            && item_of(key) != item
+        {
+            let keys = self.shared.with_handover(|handover| handover.keys());
+            let table = keys.into_iter().map(|key| (key, item_of(key)));
+            *items = Items::Table(table.collect(), Removed::default());
+        }
+        let mut has_changed = false;
+        if let Items::Table(table, removed) = &mut *items {
+            has_changed = table.get(&key).is_some_and(|old| *old != item);
+            table.insert(key, item);
+            removed.items.remove(&key);
+        }
+        self.shared.change(|handover, now| {
+            if has_changed {
+                handover.restart_key(now, key);
+            }
+            handover.add_key(now, key);
+        });
+    }
+
+    /// Removes one key with its item, and leaves the others as they are. Do so on all members. Its job is told to stop, and its
+    /// state is kept for [`forget_after`](crate::HandoverOptions::forget_after).
+    pub fn remove_key(&self, key: Key) {
+        let mut items = lock(&self.items);
+        self.shared.change(|handover, now| {
+            handover.remove_key(now, key);
+            let Items::Table(table, removed) = &mut *items else {
+                return;
+            };
+            removed.items.extend(table.remove_entry(&key));
+            if removed.items.len() > 2 * removed.kept {
+                removed
+                    .items
+                    .retain(|key, _| handover.status(*key).is_some());
+                removed.kept = removed.items.len();
+            }
+        });
+    }
+
+    /// Returns the owner, the lag and the last error of a key, or `None` if this member does not know the key.
+    pub fn key_report(&self, key: Key) -> Option<KeyReport> {
+        let status = self.shared.with_handover(|handover| handover.status(key))?;
+        let (last_error_at, last_error) = lock(&self.shared.faults).last_error(key).unzip();
+        #[cfg(feature = "wal")]
+        let oldest = self
+            .shared
+            .lags
+            .get()
+            .and_then(|lags| lock(&*lags.upgrade()?).oldest(key));
+        #[cfg(not(feature = "wal"))]
+        let oldest = None;
+        Some(KeyReport {
+            owner: status.owner,
+            activity: status.activity,
+            lag: oldest.as_ref().map_or(Duration::ZERO, Instant::elapsed),
+            last_error,
+            last_error_at,
+        })
     }
 
     /// Replaces the preferred zones of the keys; see [`Handover::set_zones`]. Set the zone of a new key before the key.
@@ -148,7 +259,7 @@ impl<T> WorkerHandle<T> {
     {
         self.item(key).or_else(|| match &*lock(&self.items) {
             Items::Keys(_) => None,
-            Items::Table(items, removed) => items.get(&key).or(removed.get(&key)).cloned(),
+            Items::Table(items, removed) => items.get(&key).or(removed.items.get(&key)).cloned(),
         })
     }
 
@@ -184,11 +295,17 @@ impl<T> WorkerHandle<T> {
         *lock(&self.shared.stats)
     }
 
+    /// Sets the appends of a pipeline. They keep its log open, so a handle must not own them.
+    #[cfg(feature = "wal")]
+    pub(crate) fn set_lags(&self, lags: std::sync::Weak<Mutex<crate::pipeline::outbox::Lags>>) {
+        self.shared.lags.get_or_init(|| lags);
+    }
+
     /// Returns true if the key runs on this node.
     #[cfg(feature = "wal")]
     pub(crate) fn is_acting(&self, key: Key) -> bool {
         let status = self.shared.with_handover(|handover| handover.status(key));
-        status.is_some_and(|status| status.activity == crate::handover::Activity::Acting)
+        status.is_some_and(|status| status.activity == Activity::Acting)
     }
 }
 

@@ -23,8 +23,6 @@ use crate::handover::driver::Group;
 use crate::sharding::Key;
 use crate::worker_report::WorkerReportKind;
 
-/// Time before a job that panicked or failed is started again.
-const RESTART_PAUSE: Duration = Duration::from_secs(1);
 /// The shortest time between two reports of panics or errors of one key.
 const FAULT_REPORT_INTERVAL: Duration = Duration::from_secs(60);
 /// Time that the task of an aborted job gets to end. It ends at its next `await`, unless it blocks its thread.
@@ -46,6 +44,8 @@ struct Job {
     /// True if the handover waits for the job.
     is_awaited: bool,
     is_aborted: bool,
+    /// The time at which the function is called.
+    starts_at: Instant,
     deadline: Option<Instant>,
     fault_reported_at: Option<Instant>,
 }
@@ -162,11 +162,14 @@ impl Jobs {
         let fault = match ended {
             Ok((_, result)) => result.err().map(|message| {
                 lock(&self.shared.stats).failed += 1;
+                lock(&self.shared.faults).note_error(now, key, message.as_str().into());
                 WorkerReportKind::JobFailed { key, message }
             }),
             Err(error) => error.try_into_panic().ok().map(|panic| {
                 lock(&self.shared.stats).panicked += 1;
                 let message = panic_message(&*panic).to_owned();
+                let error = format!("the job has panicked: {message}");
+                lock(&self.shared.faults).note_error(now, key, error.into());
                 WorkerReportKind::JobPanicked { key, message }
             }),
         };
@@ -186,9 +189,11 @@ impl Jobs {
                 Origin::Fresh
             };
             let fault_reported_at = self.jobs[&key].fault_reported_at;
+            let ran_for = now.saturating_duration_since(self.jobs[&key].starts_at);
+            let pause = lock(&self.shared.faults).back_off(key, ran_for);
             let job = Job {
                 fault_reported_at,
-                ..self.spawn(RESTART_PAUSE, key, state, origin)
+                ..self.spawn(pause, key, state, origin)
             };
             self.jobs.insert(key, job);
         }
@@ -223,6 +228,7 @@ impl Jobs {
             task: Some(task),
             is_awaited: false,
             is_aborted: false,
+            starts_at: Instant::now() + pause,
             deadline: None,
             fault_reported_at: None,
         }
@@ -283,6 +289,7 @@ impl Jobs {
         self.shared.change_quietly(|handover, now| {
             // IMPORTANT: the job is dropped under the lock, so that it cannot save a state after this one.
             drop(job);
+            lock(&self.shared.faults).forget(key);
             handover.handle_stopped(now, key, None);
         });
     }

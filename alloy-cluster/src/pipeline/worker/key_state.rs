@@ -7,7 +7,7 @@ use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::shared::Shared;
+use super::shared::{Shared, lock};
 use crate::error::Error;
 use crate::handover::driver::Group;
 use crate::handover::{Origin, STATE_BYTES_MAX};
@@ -67,8 +67,11 @@ impl KeyState {
         })
     }
 
-    /// Returns true if this member is in contact with more than half of a cluster that has `size` members, itself included.
-    /// Give the largest number of members that can run at the same time.
+    /// Returns true if this member is in contact with more than half of a cluster that has `size` members, itself included,
+    /// and no living member has left its claim of the key unanswered. Give the largest number of members that can run at the same time.
+    ///
+    /// Ask before each step. After the key has come to this member, the first call may have to ask the others, and is false
+    /// until they have answered. While a member that lives cannot answer, as behind a blocked TCP port, it stays false.
     ///
     /// A member that is cut off alone notices that within 2.5 [watch intervals](crate::Timing::watch_interval), before the
     /// others take its keys. Several members that are cut off together need as long as the others, so two owners can overlap
@@ -81,6 +84,14 @@ impl KeyState {
             None => cluster.view().members().len(),
         };
         members > size / 2
+            && self.shared.with_handover(|handover| {
+                let has_consent =
+                    !self.signal.is_over() && handover.has_consent(Instant::now(), self.key, size);
+                if !has_consent {
+                    cluster.workers.wake_driver();
+                }
+                has_consent
+            })
     }
 
     /// Reports that the key costs `amount` in each `interval`, such as the rows of a poll. If the costs overload a member, a
@@ -104,7 +115,13 @@ impl KeyState {
     /// # Errors
     /// [`Error::Length`] if it is longer than [`STATE_BYTES_MAX`]. The last state stays.
     pub fn save(&self, state: impl Into<Bytes>) -> Result<(), Error> {
-        let state = state.into();
+        self.save_quietly(state.into())?;
+        self.note_progress();
+        Ok(())
+    }
+
+    /// Saves a state that does not show that the job works.
+    pub(crate) fn save_quietly(&self, state: Bytes) -> Result<(), Error> {
         if state.len() > STATE_BYTES_MAX {
             let (field, bytes) = ("the state of a key", state.len());
             return Err(Error::Length {
@@ -122,10 +139,23 @@ impl KeyState {
         });
         Ok(())
     }
+
+    /// Ends the back-off of the job.
+    pub(crate) fn note_progress(&self) {
+        lock(&self.shared.faults).note_progress(self.key);
+    }
 }
 
 #[cfg(feature = "wal")]
 impl KeyState {
+    /// Notes an error for the key's report, unless the key has moved on.
+    pub(crate) fn note_error(&self, now: Instant, error: Arc<str>) {
+        let mut faults = lock(&self.shared.faults);
+        if !self.signal.is_over() {
+            faults.note_error(now, self.key, error);
+        }
+    }
+
     pub(crate) fn status(&self) -> Option<crate::handover::KeyStatus> {
         self.shared
             .with_handover(|handover| handover.status(self.key))

@@ -9,8 +9,10 @@ use std::convert::Infallible;
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
 
 use tokio::sync::{Notify, mpsc};
+use tokio::task::yield_now;
 
 use super::shared::{Shared, lock};
 use crate::dispatch::backlogs::Backlogs;
@@ -23,6 +25,8 @@ use crate::sharding::balance::MemberLoad;
 
 /// The suffix of a worker's name that forms the channel of its outbox.
 pub(crate) const BACKLOGS: &str = "#backlogs";
+/// The time after which a busy driver lets the other tasks of its thread run.
+const TIME_SLICE: Duration = Duration::from_millis(5);
 
 #[derive(Default)]
 pub(crate) struct Workers {
@@ -158,7 +162,12 @@ impl Registration {
         let driving = lock(&cluster.workers.inner).driving.clone();
         let _driving = driving.lock().await;
         let mut driver = HandoverDriver::new(cluster, Some(cluster), self);
+        let mut yielded_at = Instant::now();
         loop {
+            if yielded_at.elapsed() >= TIME_SLICE {
+                yield_now().await;
+                yielded_at = Instant::now();
+            }
             let incoming = poll_fn(|context| cluster.workers.poll_incoming(context));
             if let Some(message) = driver.turn(incoming).await {
                 self.pass_to_outbox(message);

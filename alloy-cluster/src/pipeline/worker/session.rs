@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
+use tokio::task::yield_now;
 use tokio::time::{sleep_until, timeout_at};
 
 use super::Departure;
@@ -19,6 +20,10 @@ use crate::worker_report::WorkerReportKind;
 /// Time that the last states get to reach their new owners before the worker ends.
 const FLUSH_PAUSE: Duration = Duration::from_millis(200);
 
+/// The most jobs that one turn starts or stops. A thread of tokio queues 256 tasks. With more, it moves some to the end of the
+/// runtime's common queue, and the node's driver can be among them.
+const EVENTS_MAX: usize = 64;
+
 pub(super) struct Session<'a> {
     shared: &'a Shared,
     registration: &'a Registration,
@@ -29,6 +34,8 @@ pub(super) struct Session<'a> {
     /// The numbers of keys with problems, as they were last reported.
     problems: BTreeMap<KeyProblemKind, usize>,
     is_wait_reported: bool,
+    /// True if the last turn may have left events.
+    has_events: bool,
 }
 
 impl<'a> Session<'a> {
@@ -41,6 +48,7 @@ impl<'a> Session<'a> {
             check_at: Instant::now() + HEALTH_INTERVAL,
             problems: BTreeMap::new(),
             is_wait_reported: false,
+            has_events: false,
         }
     }
 
@@ -134,6 +142,11 @@ impl<'a> Session<'a> {
     async fn turn(&mut self) {
         let job_deadline = self.jobs.poll_deadline().filter(|_| self.has_job_deadlines);
         let due = job_deadline.map_or(self.check_at, |deadline| deadline.min(self.check_at));
+        if self.has_events {
+            // The jobs of the last turn run first, so that new ones do not pile up before the node's heartbeats.
+            yield_now().await;
+            self.shared.changed.notify_one();
+        }
         tokio::select! {
             Some(ended) = self.jobs.next_ended() => self.jobs.handle_ended(Instant::now(), ended),
             () = self.shared.changed.notified() => {}
@@ -143,7 +156,17 @@ impl<'a> Session<'a> {
         if self.has_job_deadlines {
             self.jobs.handle_timeout(now);
         }
-        while let Some(event) = self.shared.with_handover(Handover::poll_event) {
+        let events: Vec<Event> = self.shared.with_handover(|handover| {
+            std::iter::from_fn(|| handover.poll_event())
+                .take(EVENTS_MAX)
+                .collect()
+        });
+        self.has_events = !events.is_empty();
+        if self.has_events {
+            // The handover may wait for room among its events.
+            self.shared.cluster.workers.wake_driver();
+        }
+        for event in events {
             match event {
                 Event::Start { key, state, origin } => self.jobs.start(key, state, origin),
                 Event::Stop { key } => self.jobs.stop(now, key),

@@ -7,11 +7,14 @@ use std::time::Instant;
 use tokio::sync::{Notify, mpsc};
 
 use super::JobStats;
+use super::faults::Faults;
 use crate::handover::driver::Group;
-use crate::handover::{Activity, Event, Handover};
+use crate::handover::{Activity, Event, Handover, StepLimits};
 pub(super) use crate::lock::lock;
 use crate::membership::ClusterEvent;
 use crate::membership::net::{Cluster, Incoming};
+#[cfg(feature = "wal")]
+use crate::pipeline::outbox::Lags;
 use crate::worker_report::{WorkerReport, WorkerReportKind};
 
 pub(crate) struct Shared {
@@ -19,6 +22,11 @@ pub(crate) struct Shared {
     pub(super) cluster: Cluster,
     handover: Mutex<Handover>,
     pub(super) stats: Mutex<JobStats>,
+    /// This may be locked while the handover is, but not the other way round.
+    pub(super) faults: Mutex<Faults>,
+    /// The undelivered appends, if this is the worker of a pipeline.
+    #[cfg(feature = "wal")]
+    pub(super) lags: OnceLock<std::sync::Weak<Mutex<Lags>>>,
     /// Notified when the handover may have events for the session.
     pub(super) changed: Notify,
     /// The queue for messages about backlogs, if this is the worker of a pipeline.
@@ -28,12 +36,16 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(super) fn new(name: &str, cluster: Cluster, handover: Handover) -> Shared {
+    pub(super) fn new(name: &str, cluster: Cluster, mut handover: Handover) -> Shared {
+        handover.limit_steps(StepLimits::WORKER);
         Shared {
             name: name.to_owned(),
             cluster,
             handover: Mutex::new(handover),
             stats: Mutex::default(),
+            faults: Mutex::default(),
+            #[cfg(feature = "wal")]
+            lags: OnceLock::new(),
             changed: Notify::new(),
             backlogs: OnceLock::new(),
             has_ended: AtomicBool::new(false),

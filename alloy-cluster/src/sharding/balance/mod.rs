@@ -1,5 +1,5 @@
 //! Balance by load: a member whose keys cost more than its share offers some of them to other members. There is no
-//! coordinator. This module does no I/O.
+//! coordinator. This module does no I/O. `protocol.md` is part of the public page `ownership`.
 //!
 //! | file | purpose |
 //! | --- | --- |
@@ -8,18 +8,6 @@
 //! | `balancer.rs` | [`Balancer`]: the gossip of loads, and the time at which keys move |
 //! | `plan.rs` | the choice of the keys and of their receivers |
 //! | `wire.rs` | the byte format of the messages |
-//!
-//! ```text
-//!   overloaded member                       another member
-//!   <---------- loads of all members ---------->       every 2 s, with one random member
-//!   ----------- offer: keys with costs -------->       takes those for which it has room
-//!   ----------- exchange: its heaviest keys --->       if no key fits anywhere: takes one, and offers lighter ones
-//! ```
-//! The field calls this sender-initiated load balancing. A hash spreads keys evenly, but one key can cost a thousand times
-//! as much as another. Only the receiver of an offer decides, because only it knows its own load for sure.
-//!
-//! A member takes a key by pinning it (`handover/overrides.rs`). The key then moves by a normal handover, so a lost or
-//! repeated offer can cost a move, but never gives a key two owners.
 
 mod balancer;
 mod cost;

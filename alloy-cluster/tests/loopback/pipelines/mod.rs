@@ -7,12 +7,14 @@
 //! | `losses.rs` | lost disks, and the status |
 //! | `positions.rs` | sources that change, and failures of jobs |
 //! | `failing_jobs.rs` | members whose jobs keep failing |
+//! | `single_keys.rs` | the report on one key, changes of one item, and the back-off of a job |
 //! | `sinks.rs` | results by key, parallel requests, and keys that fail |
 #![allow(clippy::unwrap_used)]
 
 mod failing_jobs;
 mod losses;
 mod positions;
+mod single_keys;
 mod sinks;
 mod starts;
-mod world;
+pub(crate) mod world;

@@ -259,6 +259,24 @@ async fn a_failed_append_tells_why_and_shows_in_the_status() {
 }
 
 #[tokio::test]
+async fn a_call_with_a_repeated_position_appends_none_of_its_parts() {
+    let folder = tempfile::tempdir().unwrap();
+    let builder = Pipeline::builder("tables", folder.path()).with_positions();
+    let pipeline = builder.build([(TABLE, ())]).await.unwrap();
+    let (started, mut outputs) = tokio::sync::mpsc::unbounded_channel();
+    let job = move |(), output, _| std::future::ready(started.send(output).unwrap());
+    let test = async {
+        let output: Output = outputs.recv().await.unwrap();
+        let rows = |positions: [u64; 4]| Vec::from(positions.map(|at| (at, vec![0; 40_000])));
+        let error = output.append_at(rows([1, 2, 2, 3])).await.unwrap_err();
+        assert!(matches!(error, AppendError::OutOfOrder(2)));
+        assert_eq!(output.next_sequence(), 0);
+        output.append_at(rows([1, 2, 3, 4])).await.unwrap();
+    };
+    pipeline.run(job, async |_| true, test).await.unwrap();
+}
+
+#[tokio::test]
 async fn a_pipeline_without_positions_refuses_their_calls() {
     let folder = tempfile::tempdir().unwrap();
     let builder = Pipeline::builder("tables", folder.path()).with_replay();

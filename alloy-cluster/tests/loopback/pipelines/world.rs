@@ -192,7 +192,7 @@ pub(super) async fn build(builder: PipelineBuilder) -> Pipeline<Directory> {
     builder.build(tables).await.unwrap()
 }
 
-pub(super) async fn wait_until(what: &str, is_so: impl Fn() -> bool) {
+pub(crate) async fn wait_until(what: &str, is_so: impl Fn() -> bool) {
     let deadline = Instant::now() + PATIENCE;
     while !is_so() {
         assert!(Instant::now() < deadline, "it is not so that {what}");

@@ -5,6 +5,7 @@ mod bounded;
 mod no_orphan;
 mod single_owner;
 mod state_age;
+mod steps;
 mod turns;
 mod views_heal;
 

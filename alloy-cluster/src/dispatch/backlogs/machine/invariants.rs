@@ -1,4 +1,4 @@
-//! The checks of the invariants 1 and 3 in `backlogs/mod.rs`. They exist only with the feature `testing`, and take a time
+//! The checks of the invariants 1 and 3 in `backlogs/protocol.md`. They exist only with the feature `testing`, and take a time
 //! that is linear in the members.
 
 use std::collections::BTreeMap;

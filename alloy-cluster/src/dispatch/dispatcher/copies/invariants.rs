@@ -1,4 +1,4 @@
-//! The checks of invariant 1 in `dispatcher/mod.rs`: the owner and the holder of a copy agree on its positions, and on
+//! The checks of invariant 1 in `dispatcher/protocol.md`: the owner and the holder of a copy agree on its positions, and on
 //! the records that are delivered. They exist only with the feature `testing`.
 
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! The checks of the invariants 2 to 4 in `dispatcher/mod.rs`, and of invariant 2 in `backlogs/mod.rs`. They exist only
+//! The checks of the invariants 2 to 4 in `dispatcher/protocol.md`, and of invariant 2 in `backlogs/protocol.md`. They exist only
 //! with the feature `testing`, and run after each call of [`Dispatcher::advance`].
 
 use std::collections::{BTreeMap, BTreeSet};
