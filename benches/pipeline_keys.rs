@@ -10,7 +10,9 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use alloy_cluster::delivery::AppendError;
-use alloy_cluster::{Bytes, Key, Outgoing, Output, Pipeline, StopSignal, WorkerHandle};
+use alloy_cluster::{
+    Bytes, ClusterEvent, Key, Outgoing, Output, Pipeline, StopSignal, WorkerHandle,
+};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
@@ -27,6 +29,8 @@ struct World {
     /// The number of stored rows of each table, and their sum.
     marks: Vec<AtomicU64>,
     stored: AtomicU64,
+    /// The number of times that a member has seen another one die.
+    deaths: AtomicU64,
 }
 
 struct Member {
@@ -44,6 +48,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         rows: watch::Sender::new(0),
         marks: (0..keys).map(|_| AtomicU64::new(0)).collect(),
         stored: AtomicU64::new(0),
+        deaths: AtomicU64::new(0),
     });
     let folder = tempfile::tempdir()?;
     let empty_bytes = resident_bytes()?;
@@ -52,12 +57,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         for name in ["a", "b", "c"] {
             members.push(start(&world, name, &members, folder.path())?);
         }
-        wait_until(|| {
-            let owned = members
-                .iter()
-                .map(|member| member.handle.stats().acting as u64);
-            owned.clone().all(|owned| owned > keys / 4) && owned.sum::<u64>() == keys
-        })?;
+        wait_until(|| are_shared(&members, keys))?;
         world.add_row()
     })?;
     let rounds = RECORDS.div_ceil(keys);
@@ -74,11 +74,26 @@ fn main() -> Result<(), Box<dyn Error>> {
         members.remove(0).runtime.shutdown_background();
         world.add_row()
     })?;
-    let aborted = members
-        .iter()
-        .map(|member| member.handle.job_stats().aborted);
-    println!("{} jobs were aborted", aborted.sum::<u64>());
+    measure("a join", || {
+        members.push(start(&world, "d", &members, folder.path())?);
+        wait_until(|| are_shared(&members, keys))?;
+        world.add_row()
+    })?;
+    let handles = || members.iter().map(|member| &member.handle);
+    let aborted: u64 = handles().map(|handle| handle.job_stats().aborted).sum();
+    let expired: u64 = handles().map(|handle| handle.stats().claims_expired).sum();
+    // Both survivors have seen the kill.
+    let false_deaths = world.deaths.load(Relaxed).saturating_sub(2);
+    println!("{aborted} aborted jobs, {expired} expired claims, {false_deaths} false deaths");
     Ok(())
+}
+
+/// Returns true if each key runs on its owner, and each of the three members has its share.
+fn are_shared(members: &[Member], keys: u64) -> bool {
+    let stats = Vec::from_iter(members.iter().map(|member| member.handle.stats()));
+    let owned = stats.iter().map(|stats| stats.acting as u64);
+    let are_placed = stats.iter().all(|stats| stats.misplaced == 0);
+    are_placed && owned.clone().all(|owned| owned > keys / 4) && owned.sum::<u64>() == keys
 }
 
 /// Prints and returns the seconds that a step takes, and those of the CPU.
@@ -122,6 +137,11 @@ fn start(
         pipeline.handle(),
         pipeline.cluster().node().address.to_string(),
     );
+    let observer = world.clone();
+    runtime.spawn(pipeline.cluster().for_each_event(move |event| {
+        let is_death = matches!(event, ClusterEvent::MemberDown(_));
+        observer.deaths.fetch_add(is_death.into(), Relaxed);
+    }));
     let (source, destination) = (world.clone(), world.clone());
     let job = move |_, output, stop| source.clone().follow(output, stop);
     let sink = move |records| std::future::ready(destination.store(records));

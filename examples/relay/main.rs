@@ -4,7 +4,11 @@
 //! relay NAME LISTEN JOIN[,JOIN] FOLDER SOURCE TARGET TABLE...
 //! ```
 //!
-//! Each table in `SOURCE` has the columns `id` and `body`, and only gets rows with higher ids. `TARGET` gets the rows in the
+//! Each table in `SOURCE` has the columns `id` and `body`, and only gets rows with higher ids: if you delete rows, declare the id
+//! `AUTOINCREMENT`. SQLite has one writer at a time, so such ids become visible in their order. With concurrent writers, as in
+//! PostgreSQL, they do not, and this program would skip rows: use the guide's recipe for an outbox table there.
+//!
+//! `TARGET` gets the rows in the
 //! table `copies`, and the last id of each source in `positions`. The program runs `sqlite3`, where a service would use a
 //! client library. `alloy-bin/tests/system/libraries.py` has the drills.
 

@@ -78,6 +78,26 @@ fn other_examples_on_a_page_are_what_they_say() {
 }
 
 #[test]
+fn the_tests_of_the_librarys_recipes_run_the_text_of_their_pages() {
+    let read = |path: &str| std::fs::read_to_string(root().join(path)).expect("readable");
+    for (name, page) in [
+        ("leader", "alloy-cluster/README.md"),
+        ("outbox", "docs/guides/embed-alloy-cluster.md"),
+        ("pages", "docs/guides/embed-alloy-cluster.md"),
+    ] {
+        let test = read(&format!("alloy-cluster/tests/loopback/recipes/{name}.rs"));
+        let (_, rest) = test
+            .split_once("// The page begins here.\n\n")
+            .or(test.split_once("\n\n"))
+            .expect("it has a header");
+        let (recipe, _) = rest
+            .split_once("\n// The page ends here.")
+            .expect("its end is marked");
+        assert!(read(page).contains(recipe), "{page} lacks:\n{recipe}");
+    }
+}
+
+#[test]
 fn every_block_that_is_left_out_says_why() {
     let mut findings = Vec::new();
     for page in pages() {
