@@ -80,6 +80,8 @@ pub struct Unshared {
     pub sinks: Vec<String>,
     /// Some of its targets: a hash of the URL, the labels and the destination, and the URL.
     pub targets: Vec<(u64, String)>,
+    /// True if it has an `aggregate`.
+    pub has_sums: bool,
 }
 
 /// A component that delivers data of shared targets or files. It should do so with the same labels on all members.

@@ -129,7 +129,10 @@ pub(super) fn unshared(pipelines: &Pipelines, ownership: &Ownership) -> Vec<Unsh
         };
         let sinks = pipelines.sinks(index).iter();
         let sinks = sinks.map(|sink| pipelines.component(*sink).id().to_string());
+        let given = live.given();
+        let mut blocks = given.block.blocks();
         let mut unshared = Unshared {
+            has_sums: blocks.any(|block| block.full_name() == "aggregate"),
             component: live.id().to_string(),
             sinks: sinks.collect(),
             targets: Vec::new(),

@@ -5,12 +5,15 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::{Problem, Report, senders, targets_down};
-use crate::internal::Progress;
+use crate::internal::{Progress, Unshared};
 use alloy_ownership::{Sharing, TargetCounts};
-use alloy_system::Severity::Warning;
+use alloy_system::Severity::{Error, Warning};
 
 /// The most members whose own texts an entry shows.
 const TEXTS_MAX: usize = 3;
+
+/// The titles of problems that hold only if all members have them, because each sees only its own targets.
+const OF_ALL_MEMBERS: [&str; 2] = ["Label without series", "Rule without series"];
 
 /// A problem, and the members that have it.
 #[derive(Debug, Serialize)]
@@ -47,6 +50,7 @@ pub(super) fn join(reports: BTreeMap<String, Option<Report>>, sharing: Sharing) 
     let (members, mut entries) = (reports.len(), Entries::default());
     let (mut targets, mut with_targets_down) = (TargetCounts::default(), Vec::new());
     let (mut progress, dropping) = (BTreeMap::new(), dropping_everywhere(&reports));
+    let answering = reports.values().flatten().count();
     for (name, report) in reports {
         let Some(report) = report else {
             let advice =
@@ -82,10 +86,13 @@ pub(super) fn join(reports: BTreeMap<String, Option<Report>>, sharing: Sharing) 
     if let Some(problem) = targets_down(&targets, listed) {
         entries.add(problem, &with_targets_down);
     }
-    // Agents that only hand over their data are meant to work independently.
-    if sharing == Sharing::Clustered {
-        entries.add_repeated_scrapes(&progress);
+    entries.0.retain(|_, entry| entry.holds_for(answering));
+    // Agents that only hand over their data are meant to work independently. But their sums do not collide in the store.
+    for member in progress.values_mut() {
+        let counts = |one: &Unshared| sharing == Sharing::Clustered || one.has_sums;
+        member.unshared.retain(counts);
     }
+    entries.add_repeated_scrapes(&progress);
     for (problem, members) in senders::differences(&progress) {
         entries.add(problem, &members);
     }
@@ -152,7 +159,10 @@ impl Entries {
                     let key = (&unshared.component, fingerprint);
                     let (_, _, members) =
                         by_target.entry(key).or_insert((unshared, url, Vec::new()));
-                    members.push(name.clone());
+                    // Two jobs of one member may have the same target.
+                    if members.last() != Some(name) {
+                        members.push(name.clone());
+                    }
                 }
             }
         }
@@ -160,6 +170,10 @@ impl Entries {
         repeated.retain(|(_, _, members)| members.len() > 1);
         repeated.dedup_by_key(|(unshared, _, _)| unshared.component.clone());
         for (unshared, url, members) in repeated {
+            if unshared.has_sums {
+                self.add(summed_twice(unshared, url, members.len()), &members);
+                continue;
+            }
             let detail = format!(
                 "{}: {} members scrape the same targets and write the same series, such as those of {url}",
                 unshared.component,
@@ -185,7 +199,32 @@ impl Entries {
     }
 }
 
+fn summed_twice(unshared: &Unshared, url: &str, members: usize) -> Problem {
+    let detail = format!(
+        "{}: {members} agents sum the same targets, such as {url}, so `sum()` counts them {members} times",
+        unshared.component
+    );
+    let advice = "Start the agents with --cluster.enabled, and give the component `clustering { enabled = true }`. If each \
+                  agent reaches another target at this address, give the targets a label with the agent's name.";
+    Problem::new(Error, "Summed twice", detail, advice).of_component(&unshared.component)
+}
+
 impl Entry {
+    /// Returns false if the entry needs all members and lacks some. It keeps only the texts that they all have.
+    fn holds_for(&mut self, members: usize) -> bool {
+        if !OF_ALL_MEMBERS.contains(&&*self.problem.title) {
+            return true;
+        }
+        self.texts.retain(|_, having| {
+            having.dedup();
+            having.len() >= members
+        });
+        let first = self.texts.keys().next();
+        first
+            .map(|text| self.problem.detail.clone_from(text))
+            .is_some()
+    }
+
     fn into_finding(self) -> Finding {
         let Entry {
             mut problem,
@@ -212,8 +251,8 @@ impl Entry {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::internal::{Sender, Sink, Unshared};
-    use alloy_system::Severity::{Error, Notice};
+    use crate::internal::{Sender, Sink};
+    use alloy_system::Severity::Notice;
 
     fn report(problems: Vec<Problem>) -> Report {
         Report {
@@ -306,6 +345,7 @@ mod tests {
                     (fingerprint, "http://t".to_owned()),
                     (fingerprint + 10, "http://u".to_owned()),
                 ],
+                has_sums: false,
             };
             Some(Report {
                 progress: Some(Progress {
@@ -328,6 +368,48 @@ mod tests {
             headings(&joined(vec![of(1), of(2), of(3)])),
             ["Data lost a,b,c"]
         );
+    }
+
+    #[test]
+    fn agents_that_only_hand_over_may_scrape_the_same_targets_but_not_sum_them() {
+        let titles = |has_sums, fingerprints: [u64; 2]| {
+            let of = |fingerprint| {
+                let unshared = Unshared {
+                    targets: vec![(fingerprint, "http://t".to_owned()); 2],
+                    has_sums,
+                    ..Unshared::default()
+                };
+                let progress = Progress {
+                    unshared: vec![unshared],
+                    ..Progress::default()
+                };
+                Some(Report {
+                    progress: Some(progress),
+                    ..report(Vec::new())
+                })
+            };
+            let reports = ["a", "b"]
+                .map(str::to_owned)
+                .into_iter()
+                .zip(fingerprints.map(of));
+            headings(&join(reports.collect(), Sharing::Alone).problems)
+        };
+        assert_eq!(titles(true, [1, 1]), ["Summed twice a,b"]);
+        assert!(titles(true, [1, 2]).is_empty() && titles(false, [1, 1]).is_empty());
+    }
+
+    #[test]
+    fn a_rule_is_without_series_only_if_no_member_has_any() {
+        let of = |rules: &[&str]| {
+            let problem = |rule: &&str| {
+                Problem::new(Notice, "Rule without series", *rule, "").of_component("scrape")
+            };
+            Some(report(rules.iter().map(problem).collect()))
+        };
+        assert!(joined(vec![of(&["1"]), of(&["2"]), of(&[])]).is_empty());
+        let findings = joined(vec![of(&["1", "2"]), of(&["2"]), of(&["2", "3"])]);
+        assert_eq!(headings(&findings), ["Rule without series a,b,c"]);
+        assert_eq!(findings[0].problem.detail, "2");
     }
 
     #[test]
