@@ -1,6 +1,7 @@
 //! The command `alloy run`: connects all parts of the agent, and defines the order of start and
 //! stop.
 
+use alloy_component::internal::ClusterName;
 use alloy_formats::telemetry::write_metrics;
 use alloy_server::sockets::widest_address;
 use std::io;
@@ -171,6 +172,9 @@ async fn serve(mut flags: RunFlags, mut more: MoreFlags) -> anyhow::Result<ExitC
     ownership.set_zone_labels(zone_labels);
     if !more.balance {
         ownership.stop_balancing();
+    }
+    if more.handover.is_none() {
+        ownership.shared::<ClusterName>().set(&cluster_name);
     }
     ownership.set_storage_probe(crate::outbox::logs_have_room);
     if ownership.has_cluster() {

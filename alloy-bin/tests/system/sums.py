@@ -331,8 +331,10 @@ def field(number, content):
 class NativePages(Quiet):
     """The pod /0 has the schema 0 and observations from 1 to 2, and /1 the schema 1 and 2 to 2.8."""
 
+    schema_min = 0
+
     def do_GET(self):
-        schema, count = int(self.path[1:]), 1000 + int(WORK.seconds() * 10)
+        schema, count = max(int(self.path[1:]), self.schema_min), 1000 + int(WORK.seconds() * 10)
         span = field(1, 2 * (1 + 2 * schema)) + field(2, 1)
         histogram = field(1, count) + field(2, 2.0 * count) + field(5, 2 * schema)
         histogram += field(6, 0.001) + field(12, span) + field(13, 2 * count)
@@ -374,6 +376,15 @@ def check_native():
     say(f"native histograms through a restart: {total:.0f} of {expected} observations")
     if total != expected or not 1.5 < float(median["value"][1]) < 2.5:
         fail(f"the sum of native histograms is wrong: {counts}, {median}")
+    NativePages.schema_min = 1
+    WORK.resume()
+
+    def is_fine():
+        (row,) = store.query("native_seconds")
+        buckets = row["histogram"][1].get("buckets", [])
+        return buckets and all(float(upper) < 1.5 * float(lower) for _, lower, upper, _ in buckets)
+
+    wait_until("the sum has the finer resolution of its pods", is_fine, 20)
 
 
 def test():

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
+use alloy_component::internal::SeriesPath;
 use alloy_component::{
     Component, ConsumeError, Consumer, Context, Enrichment, ExportType, Fanout, Flow,
     MetricsReceiver, export,
@@ -151,5 +152,9 @@ impl Consumer<SampleBatch> for Receiver {
 
     fn destination(&self) -> Option<String> {
         self.now().next.destination()
+    }
+
+    fn paths(&self) -> Option<Vec<SeriesPath>> {
+        self.now().next.paths()
     }
 }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
+use alloy_component::internal::SeriesPath;
 use alloy_component::{
     Component, ConsumeError, Consumer, Context, ExportType, Exports, Fanout, Flow, MetricsReceiver,
     export,
@@ -182,6 +183,12 @@ impl Consumer<SampleBatch> for Receiver {
             now.relabeler.rules(),
             now.next.destination()?
         ))
+    }
+
+    fn paths(&self) -> Option<Vec<SeriesPath>> {
+        let now = self.now();
+        let extend = |path: SeriesPath| path.after(now.relabeler.rules());
+        Some(now.next.paths()?.into_iter().map(extend).collect())
     }
 }
 

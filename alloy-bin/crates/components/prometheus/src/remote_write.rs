@@ -23,6 +23,7 @@ use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval_at};
 
 use crate::future_samples::Timely;
+use alloy_component::internal::SeriesPath;
 use alloy_component::{ConsumeError, Context, ExportType, Flow, discard, export};
 use alloy_delivery::{
     Batching, Form, Group, NewerForm, OnTooManyRequests, Options, Outbox, Piece, Policy, Retry,
@@ -85,6 +86,7 @@ pub struct Endpoints {
     rules: Vec<Option<Arc<EndpointRules>>>,
     /// See [`Sink::destination`].
     destination: String,
+    paths: Vec<SeriesPath>,
 }
 
 /// The component's own data for an endpoint.
@@ -192,6 +194,7 @@ impl SinkArguments for Arguments {
             families: Families::default(),
             taken: Taken::default(),
             destination: self.destination(),
+            paths: self.paths(),
         })
     }
 
@@ -309,6 +312,10 @@ impl Sink for Endpoints {
 
     fn destination(&self) -> Option<String> {
         Some(self.destination.clone())
+    }
+
+    fn paths(&self) -> Vec<SeriesPath> {
+        self.paths.clone()
     }
 
     fn collect(&self, page: &mut Page) {

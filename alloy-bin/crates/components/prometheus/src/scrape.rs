@@ -186,7 +186,7 @@ impl Component for Scrape {
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
         let scraper = Scraper::new(&context, arguments.clustering.sharing)?;
-        let reduction = Reduction::new(&context);
+        let reduction = Reduction::new(&context, arguments.clustering.sharing);
         let Context { id, health, .. } = context;
         let scrape = Scrape {
             id,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
+use crate::internal::SeriesPath;
 use alloy_formats::telemetry::{LogBatch, OtlpBatch, ProfileBatch, SampleBatch};
 use alloy_system::{Reason, discard};
 
@@ -86,6 +87,12 @@ pub trait Consumer<B>: Send + Sync + 'static {
     /// contain secrets. `None` means that it is not known now, because a component is being replaced.
     fn destination(&self) -> Option<String> {
         Some(String::new())
+    }
+
+    /// Returns the ways of series to the endpoints of remote write. `None` means that a component is being replaced.
+    #[doc(hidden)]
+    fn paths(&self) -> Option<Vec<SeriesPath>> {
+        Some(Vec::new())
     }
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
+use crate::internal::SeriesPath;
 use crate::{Attempt, Branches, ConsumeError, Consumer, Unfinished};
 use alloy_system::{Account, Reason, discard};
 
@@ -69,6 +70,13 @@ impl<B: Sync + 'static> Fanout<B> {
             .iter()
             .map(|receiver| Some(format!("({})", receiver.destination()?)))
             .collect()
+    }
+
+    /// Returns the ways of series to the endpoints of remote write. `None` means that a component is being replaced.
+    #[doc(hidden)]
+    pub fn paths(&self) -> Option<Vec<SeriesPath>> {
+        let paths = self.receivers.iter().map(|receiver| receiver.paths());
+        Some(paths.collect::<Option<Vec<_>>>()?.concat())
     }
 
     /// True if one of the receivers joins lines; see [`Consumer::joins`].

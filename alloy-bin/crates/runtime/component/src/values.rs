@@ -161,6 +161,11 @@ impl<B: Shown + Sync + 'static> Consumer<B> for Gate<B> {
         now?.destination()
     }
 
+    fn paths(&self) -> Option<Vec<crate::internal::SeriesPath>> {
+        let now = self.inside.borrow().clone();
+        now?.paths()
+    }
+
     async fn flush(&self) {
         let now = self.inside.borrow().clone();
         if let Some(consumer) = now {

@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use super::Group;
+use alloy_component::internal::SeriesPath;
 use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Flow};
 use alloy_config::{Decode, Value};
 use alloy_formats::telemetry::Page;
@@ -68,6 +69,12 @@ pub trait Sink: Send + Sync + 'static {
     /// See [`Consumer::destination`].
     fn destination(&self) -> Option<String> {
         Some(String::new())
+    }
+
+    /// Returns the ways of series to the endpoints.
+    #[doc(hidden)]
+    fn paths(&self) -> Vec<SeriesPath> {
+        Vec::new()
     }
 
     /// Writes the metrics, with Alloy's names for this kind of sink.
@@ -150,5 +157,9 @@ impl<S: Sink> Consumer<S::Batch> for Input<S> {
 
     fn destination(&self) -> Option<String> {
         self.0.destination()
+    }
+
+    fn paths(&self) -> Option<Vec<SeriesPath>> {
+        Some(self.0.paths())
     }
 }

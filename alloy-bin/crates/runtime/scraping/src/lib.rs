@@ -82,7 +82,9 @@ pub use target_labels::TargetLabels;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::merged_targets::MergedTargets;
-    pub use crate::reducer::{Arrival, Reducer, ScrapeResult, Start, StateDetail, TargetReducer};
+    pub use crate::reducer::{
+        Arrival, BatchKind, Reducer, ScrapeResult, Start, StateDetail, TargetReducer,
+    };
     pub use crate::scraper::grouping::Grouping;
     pub use crate::scraper::job_targets::JobTargets;
     pub use crate::scraper::preparation::{Preparation, Prepared};

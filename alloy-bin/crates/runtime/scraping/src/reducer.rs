@@ -3,6 +3,8 @@
 //! IMPORTANT: all batches of a target pass its reducer, also those with only staleness markers. A marker of a series that
 //! was never sent would create that series at the endpoint.
 
+use std::time::Duration;
+
 use alloy_formats::telemetry::SampleBatch;
 
 use super::target_labels::TargetLabels;
@@ -50,6 +52,8 @@ pub struct Start<'a> {
     pub key: u64,
     /// The labels that its samples get.
     pub labels: &'a TargetLabels,
+    /// The time between two of its scrapes.
+    pub interval: Duration,
     /// The fingerprints of the series that the agent writes itself, such as `up`.
     pub own: Vec<u64>,
     /// True if the receivers want the metadata of pages.
@@ -68,6 +72,11 @@ pub struct Start<'a> {
 pub enum Arrival {
     /// No member has a state of the target.
     New,
+    /// No member has a state of the target, but one with other labels had its URL.
+    Relabeled {
+        /// The time at which that target has ended.
+        since_ms: i64,
+    },
     /// The last run was on this member, with other settings.
     Restarted,
     /// The last owner has stopped in order, and no other has scraped the target since.
@@ -84,8 +93,20 @@ pub enum Arrival {
 pub struct ScrapeResult {
     /// The time of samples that have none of their own.
     pub time_ms: i64,
-    /// True if the series end only because there was no page.
-    pub has_failed: bool,
+    /// The reason for the batch.
+    pub kind: BatchKind,
+}
+
+/// The reason for a batch.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BatchKind {
+    /// The target has answered with a page.
+    Page,
+    /// The series end only because there was no page.
+    Failure,
+    /// The series end because the target is removed.
+    Removal,
 }
 
 /// The content of a state.

@@ -10,6 +10,7 @@
 //! | `table.rs`, `listed.rs`, `updates.rs` | the targets of all jobs, and how changes reach them and the cluster |
 //! | `shown_labels.rs` | the labels of targets while pages show them |
 //! | `additions.rs`, `successors.rs`, `removals.rs`, `waiting_markers.rs` | targets that come back, replace another, or end |
+//! | `unlisted.rs` | what sums need to know about targets that have left the list |
 //! | `taken_slots.rs` | the slots of a tick -> the owners, the file of slots, and the pages |
 //! | `renames.rs` | targets that another component goes on with |
 //! | `copies.rs`, `fallback.rs` | the targets of a member that dies or cannot reach them |
@@ -30,6 +31,7 @@ mod shown_labels;
 mod successors;
 pub(crate) mod table;
 mod taken_slots;
+mod unlisted;
 mod updates;
 mod waiting_markers;
 
@@ -57,6 +59,7 @@ use self::renames::Scrapers;
 use self::shown_labels::ShownLabels;
 use self::successors::Successors;
 use self::taken_slots::TakenSlots;
+use self::unlisted::{LastRun, Unlisted};
 use self::updates::{Current, is_same, lock};
 use self::waiting_markers::WaitingMarkers;
 use crate::reducer::{Arrival, Reducer};
@@ -69,7 +72,7 @@ use alloy_component::{Account, Context, Fanout, Removal};
 use alloy_formats::telemetry::{Page, SampleBatch, write_metrics};
 use alloy_http::HttpClient;
 use alloy_ownership::internal::Previewed;
-use alloy_ownership::{Origin, Shard, Sharing, Turn, ZoneLabels};
+use alloy_ownership::{Origin, Ownership, Shard, Sharing, Turn, ZoneLabels};
 use alloy_system::internal::BoxFuture;
 
 /// The targets of one component.
@@ -87,6 +90,8 @@ pub struct Scraper {
     /// The last slots of targets that have stopped here. The state with which one comes back may be older.
     last_slots: Mutex<HashMap<u64, i64>>,
     additions: Mutex<Additions>,
+    unlisted: Mutex<Unlisted>,
+    ownership: Ownership,
     running: AtomicUsize,
     moved: AtomicU64,
     removal: Removal,
@@ -179,6 +184,8 @@ impl Scraper {
             replanned: Notify::new(),
             last_slots: Mutex::default(),
             additions: Mutex::default(),
+            unlisted: Mutex::default(),
+            ownership: context.ownership.clone(),
             running: AtomicUsize::new(0),
             moved: AtomicU64::new(0),
             removal: context.removal.clone(),
@@ -349,6 +356,12 @@ impl Scraper {
             .expect("no code panics while holding it")
     }
 
+    fn unlisted(&self) -> MutexGuard<'_, Unlisted> {
+        self.unlisted
+            .lock()
+            .expect("no code panics while holding it")
+    }
+
     /// The last slot that this agent took before a restart, or under another name. It is ignored
     /// after a longer absence, and every target then waits for its next slot: otherwise all targets
     /// would be scraped at once.
@@ -365,6 +378,11 @@ impl Scraper {
     fn inherit(&self, key: u64, state: Option<Bytes>, origin: Origin) -> (Before, Arrival) {
         let mut before = state.map(decode).unwrap_or_default();
         let mut arrival = self.arrival(key, &before, origin);
+        let view = self.ownership.view();
+        if let Some(run) = self.unlisted().take_run(key, before.done_ms, view) {
+            arrival = Arrival::Handed;
+            before.series = run.long_page.map_or(before.series, Series::Handed);
+        }
         let renamed = self
             .current()
             .inherited_pages
@@ -387,7 +405,12 @@ impl Scraper {
     /// Tells whether the values in a state are the last ones that any member has added up.
     fn arrival(&self, key: u64, before: &Before, origin: Origin) -> Arrival {
         let Some(done_ms) = before.done_ms else {
-            return Arrival::New;
+            let has_urls = self.unlisted().has_urls();
+            let left_ms = has_urls
+                .then(|| self.resolve(key))
+                .flatten()
+                .and_then(|(spec, _)| self.unlisted().left_ms(&spec.name));
+            return left_ms.map_or(Arrival::New, |since_ms| Arrival::Relabeled { since_ms });
         };
         let is_outdated = self
             .last_slots()
@@ -542,6 +565,16 @@ impl Scraper {
             return self.shard.stopped(key, state);
         };
         let series = ended.series();
+        if !self.is_listed(key) && self.current().has_sums() {
+            let long_page = series.is_none().then(|| ended.reduced_series());
+            let run = LastRun {
+                ended_ms: crate::now_ms(),
+                slot_ms,
+                view: self.ownership.view(),
+                long_page: long_page.flatten().map(Bytes::from),
+            };
+            self.unlisted().note_run(key, run);
+        }
         if series.is_none()
             && moves
             && let Some(series) = ended.long_series()

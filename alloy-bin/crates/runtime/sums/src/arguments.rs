@@ -16,8 +16,10 @@ const INTERVAL_MIN: Duration = Duration::from_millis(100);
 #[derive(Debug, Clone, PartialEq)]
 pub struct Arguments {
     pub(crate) rules: Vec<Rule>,
-    /// The time between two samples of a sum.
-    pub(crate) interval: Duration,
+    /// The time between two samples of a sum. `None`: it is that of the sum's most frequent target.
+    pub(crate) interval: Option<Duration>,
+    /// The time between two writes while there is no target.
+    pub(crate) idle_interval: Duration,
     pub(crate) series_limit: Option<usize>,
     pub(crate) grouping: Grouping,
 }
@@ -29,7 +31,8 @@ impl Arguments {
         let GroupedClustering(clustering, grouping) = block.unwrap_or_default();
         let mut arguments = Arguments {
             rules: Vec::new(),
-            interval: scrape_interval,
+            interval: None,
+            idle_interval: scrape_interval,
             series_limit: None,
             grouping,
         };
@@ -53,7 +56,7 @@ impl Arguments {
         if interval.is_some_and(|interval| interval < INTERVAL_MIN) {
             body.error_at("aggregate_interval", "must be at least 100ms");
         }
-        arguments.interval = interval.unwrap_or(scrape_interval).max(INTERVAL_MIN);
+        arguments.interval = interval;
         arguments.series_limit = Some(body.optional("series_limit", 0)).filter(|limit| *limit > 0);
         (clustering, arguments)
     }
@@ -61,6 +64,17 @@ impl Arguments {
     /// Returns the labels of `group_by`.
     pub fn grouping(&self) -> Grouping {
         self.grouping.clone()
+    }
+
+    /// Returns true if the component has an `aggregate`.
+    pub fn has_rules(&self) -> bool {
+        cfg!(feature = "enabled") && !self.rules.is_empty()
+    }
+
+    /// Returns the time between two samples of the sums of a target with this scrape interval.
+    pub(crate) fn interval_ms(&self, of_scrapes: Duration) -> i64 {
+        let interval = self.interval.unwrap_or(of_scrapes);
+        interval.max(INTERVAL_MIN).as_millis() as i64
     }
 
     /// Returns true if the component has sums or a budget.

@@ -23,6 +23,21 @@ pub(crate) struct Buckets {
     pub(crate) sides: [Side; 2],
 }
 
+/// The coarsest schema of some histograms, and their lowest and highest zero threshold.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Resolution {
+    schema: i32,
+    zero_thresholds: (f64, f64),
+}
+
+impl Resolution {
+    pub(crate) fn join(&mut self, other: Resolution) {
+        let ((narrowest, widest), (low, high)) = (self.zero_thresholds, other.zero_thresholds);
+        self.schema = self.schema.min(other.schema);
+        self.zero_thresholds = (narrowest.min(low), widest.max(high));
+    }
+}
+
 impl Buckets {
     pub(crate) fn of(histogram: &NativeHistogram) -> Self {
         let (zero_count, positive, negative) = match &histogram.counts {
@@ -43,12 +58,7 @@ impl Buckets {
             schema: histogram.schema,
             zero_threshold: histogram.zero_threshold,
             zero_count,
-            // One observation of NaN would spoil the sum for good.
-            sum: if histogram.sum.is_finite() {
-                histogram.sum
-            } else {
-                0.0
-            },
+            sum: histogram.sum,
             sides: [
                 side(&histogram.positive_spans, positive),
                 side(&histogram.negative_spans, negative),
@@ -92,7 +102,37 @@ impl Buckets {
     }
 
     /// Returns the observations since an earlier sample of the same series. After a reset, these are all.
-    pub(crate) fn increase_since(&self, mut before: Buckets) -> Buckets {
+    pub(crate) fn increase_since(&self, before: Buckets) -> Buckets {
+        let mut increase = self.difference_from(before);
+        // One observation of NaN would spoil the sum for good.
+        if !increase.sum.is_finite() {
+            increase.sum = 0.0;
+        }
+        increase
+    }
+
+    pub(crate) fn resolution(&self) -> Resolution {
+        Resolution {
+            schema: self.schema,
+            zero_thresholds: (self.zero_threshold, self.zero_threshold),
+        }
+    }
+
+    /// Returns an empty histogram with the resolution of some others, if that is finer and its buckets would fit.
+    pub(crate) fn refined(&self, others: Resolution) -> Option<Self> {
+        let (narrowest, widest) = others.zero_thresholds;
+        // The common zero bucket of different ones can be wider than each of them.
+        let is_narrower = narrowest == widest && widest < self.zero_threshold;
+        let doublings = (others.schema - self.schema).clamp(0, 12);
+        let is_finer = doublings > 0 && self.len() << doublings <= BUCKETS_MAX;
+        (is_finer || is_narrower && doublings == 0).then(|| Buckets {
+            schema: others.schema,
+            zero_threshold: widest,
+            ..self.emptied()
+        })
+    }
+
+    fn difference_from(&self, mut before: Buckets) -> Buckets {
         before.coarsen(self.schema);
         before.widen(self.zero_threshold);
         let mut increase = self.clone();
@@ -303,6 +343,46 @@ mod tests {
             buckets(2, (0.0, 1.0), &[(2, 9.0), (4, 9.0)]),
             &[(2, 9.0), (4, 9.0)],
         );
+    }
+
+    #[test]
+    fn an_observation_of_nan_adds_nothing_to_the_sum_of_observations() {
+        let with_sum = |sum, count| Buckets {
+            sum,
+            ..buckets(0, (0.0, 0.0), &[(1, count)])
+        };
+        for (before, now, expected) in [
+            (300.0, f64::NAN, 0.0),
+            (f64::NAN, f64::NAN, 0.0),
+            (300.0, 303.0, 3.0),
+        ] {
+            let increase = with_sum(now, 9.0).increase_since(with_sum(before, 5.0));
+            assert_eq!((increase.sum, increase.count()), (expected, 4.0));
+        }
+    }
+
+    #[test]
+    fn a_total_begins_anew_only_if_all_its_series_are_finer_and_would_fit() {
+        let refined = |total: &Buckets, inputs: &[(i32, f64)]| {
+            let mut all = inputs
+                .iter()
+                .map(|(schema, zero)| buckets(*schema, (*zero, 0.0), &[]).resolution());
+            let mut common = all.next().unwrap();
+            all.for_each(|one| common.join(one));
+            total
+                .refined(common)
+                .map(|new| (new.schema, new.zero_threshold, new.count()))
+        };
+        let total = buckets(0, (0.25, 1.0), &[(1, 5.0)]);
+        assert_eq!(
+            refined(&total, &[(3, 0.25), (2, 0.25)]),
+            Some((2, 0.25, 0.0))
+        );
+        assert_eq!(refined(&total, &[(0, 0.1), (3, 0.1)]), Some((0, 0.1, 0.0)));
+        assert_eq!(refined(&total, &[(3, 0.25), (0, 0.25)]), None);
+        assert_eq!(refined(&total, &[(0, 0.0), (0, 0.2)]), None);
+        let wide = Vec::from_iter((0..3000).map(|index| (index, 1.0)));
+        assert_eq!(refined(&buckets(7, (0.0, 0.0), &wide), &[(8, 0.0)]), None);
     }
 
     #[test]

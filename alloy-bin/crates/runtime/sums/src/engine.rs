@@ -1,17 +1,21 @@
 //! [`Engine`]: the sums, the budgets and the targets of one component. It stays when the arguments change.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 
 use crate::problems::TargetFaults;
 use crate::state::State;
 use crate::state_file::States;
+use crate::sums::Due;
 use crate::target::{Shared, Target};
 use crate::written::Written;
+use alloy_component::internal::SeriesPath;
 use alloy_formats::telemetry::{AHEAD_MS_MAX, Labels, Page, write_metrics};
+use alloy_ownership::Sharing;
 use alloy_scraping::internal::StateDetail;
+use alloy_scraping::now_ms;
 use alloy_system::internal::StateShare;
 
 /// The time for which the series of a target that has left are still saved. A member's stop takes less.
@@ -21,7 +25,12 @@ const DEPARTED_MS: i64 = 120_000;
 pub(crate) struct Engine {
     /// The value of the label `summed_by`.
     pub(crate) part: String,
-    /// Notified when targets have moved, so that the parts of gauges add up again without waiting for the interval.
+    /// Tells whether other members write parts of the same sums.
+    pub(crate) sharing: Sharing,
+    /// The time before which an earlier process or component may have counted increases.
+    pub(crate) began_ms: i64,
+    /// Notified when targets have moved, so that the parts of gauges add up again without waiting for the interval. A
+    /// target with a new interval notifies it, too.
     pub(crate) moved: Notify,
     pub(crate) faults: TargetFaults,
     locked: Mutex<Locked>,
@@ -39,6 +48,10 @@ pub(crate) struct Locked {
     departed: HashMap<u64, (i64, Vec<u8>)>,
     /// The gauges of members that are gone, by the names of their parts. They wait for their markers.
     pub(crate) orphans: BTreeMap<String, BTreeSet<Labels>>,
+    /// The intervals of the targets since the last regular write.
+    pub(crate) intervals_ms: BTreeSet<i64>,
+    /// The ways of the sums to their endpoints. A run that has planned with others plans anew.
+    pub(crate) paths: Arc<[SeriesPath]>,
     /// The number of the last run that has started.
     pub(crate) last_run: u64,
     /// True if the component stops. The targets then stay, so that their states can be saved.
@@ -51,13 +64,15 @@ pub(crate) struct Locked {
 }
 
 impl Engine {
-    pub(crate) fn new(part: String, saved: States) -> Self {
+    pub(crate) fn new(part: String, sharing: Sharing, saved: States) -> Self {
         let locked = Locked {
             saved,
             ..Locked::default()
         };
         Engine {
             part,
+            sharing,
+            began_ms: now_ms(),
             moved: Notify::new(),
             faults: TargetFaults::default(),
             locked: Mutex::new(locked),
@@ -68,8 +83,16 @@ impl Engine {
         self.locked.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the samples of all sums, and then the markers of other members' parts.
-    pub(crate) fn write(&self, now_ms: i64) -> Vec<Written> {
+    /// Takes the present ways to the endpoints. `None`: they are not known now.
+    pub(crate) fn set_paths(&self, paths: Option<Vec<SeriesPath>>) {
+        let mut locked = self.lock();
+        if let Some(paths) = paths.filter(|paths| **paths != *locked.paths) {
+            locked.paths = paths.into();
+        }
+    }
+
+    /// Returns the samples of the sums that are due, and then the markers of other members' parts.
+    pub(crate) fn write(&self, due: Due, now_ms: i64) -> Vec<Written> {
         let mut locked = self.lock();
         // The times keep their order if the clock is set back, as far as receivers take them.
         let is_followed = locked.written_ms - now_ms < AHEAD_MS_MAX / 2;
@@ -78,8 +101,9 @@ impl Engine {
         } else {
             now_ms - 1
         };
-        let times_ms = first_ms..now_ms.max(first_ms + 1);
-        locked.written_ms = times_ms.end + 1;
+        let time_ms = now_ms.max(first_ms + 1);
+        locked.written_ms = time_ms + 1;
+        locked.choose(due);
         locked
             .departed
             .retain(|_, (since_ms, _)| now_ms - *since_ms < DEPARTED_MS);
@@ -89,19 +113,24 @@ impl Engine {
             orphans,
             ..
         } = &mut *locked;
+        let mut resolutions = HashMap::new();
         for group in targets.values().flat_map(Target::groups) {
-            group.add_last_values(&mut shared.sums);
+            group.add_last_values(&mut shared.sums, &mut resolutions);
         }
         let waiting = targets.values().filter(|target| target.is_waiting);
         let waiting_run = waiting.map(|target| target.run).min().unwrap_or(u64::MAX);
-        let mut all = vec![Written::new(&self.part, times_ms.clone())];
+        let mut all = vec![Written::new(&self.part, time_ms, shared.sums.id_end())];
         shared
             .sums
             .write(waiting_run, &mut shared.budgets, &mut all[0]);
+        for (id, resolution) in resolutions {
+            shared.sums.refine(id, resolution);
+        }
         shared.budgets.remove_unused(now_ms);
         for (part, sums) in std::mem::take(orphans) {
-            let mut written = Written::new(&part, times_ms.clone());
-            sums.iter().for_each(|labels| written.add_marker(labels));
+            let mut written = Written::new(&part, time_ms, sums.len());
+            sums.iter()
+                .for_each(|labels| written.add_foreign_marker(labels));
             all.push(written);
         }
         locked.count_memory();
@@ -201,6 +230,29 @@ impl Engine {
 }
 
 impl Locked {
+    /// Chooses the sums for a write.
+    fn choose(&mut self, due: Due) {
+        let Due::Interval(due_ms) = due else {
+            return self.shared.sums.choose(due, &[]);
+        };
+        self.intervals_ms = self
+            .targets
+            .values()
+            .map(|target| target.interval_ms)
+            .collect();
+        if self.intervals_ms.iter().all(|one| *one == due_ms) {
+            return self.shared.sums.choose(due, &[]);
+        }
+        let mut intervals_ms = vec![i64::MAX; self.shared.sums.id_end()];
+        for target in self.targets.values() {
+            for input in target.groups().iter().flat_map(|group| group.inputs()) {
+                let shortest_ms = &mut intervals_ms[input.sum as usize];
+                *shortest_ms = target.interval_ms.min(*shortest_ms);
+            }
+        }
+        self.shared.sums.choose(due, &intervals_ms);
+    }
+
     /// Takes a target that was removed from `targets` out of the sums and the budgets.
     pub(crate) fn end(&mut self, target: Target) {
         self.target_bytes -= target.bytes();

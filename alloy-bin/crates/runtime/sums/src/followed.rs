@@ -2,15 +2,16 @@
 
 use std::collections::HashMap;
 
-use crate::buckets::Buckets;
+use crate::buckets::{Buckets, Resolution};
 use crate::kinds::Addition;
-use crate::plan::{Plan, Role, Unsummed, is_marker};
+use crate::plan::{Plan, Remark, Role, is_marker};
 use crate::state::{Last, SeriesState};
 use crate::sums::{SumId, Sums};
+use crate::unit::{UNKNOWN_METRIC, Unit};
 use alloy_formats::telemetry::{KnownSamples, Partition, SeriesId};
 
 /// The memory of a series that is added to one sum, in a component with a budget.
-pub(crate) const SERIES_BYTES: usize = 44;
+pub(crate) const SERIES_BYTES: usize = 48;
 
 /// The entry of a series without a last value.
 const NO_VALUE: (i64, f64) = (i64::MIN, 0.0);
@@ -20,10 +21,10 @@ pub(crate) struct Followed {
     pub(crate) id: SeriesId,
     pub(crate) fingerprints: Box<[u64]>,
     pub(crate) places: Box<[Place]>,
-    /// See [`Plan::by_priority`]. Without a budget, it is empty.
-    pub(crate) by_priority: Box<[u32]>,
-    /// See [`Plan::unsummed`].
-    pub(crate) unsummed: Vec<(Unsummed, String)>,
+    /// The unit of each place. Without a budget, it is empty.
+    pub(crate) units: Box<[Unit]>,
+    /// See [`Plan::remarks`].
+    pub(crate) remarks: Vec<(Remark, String)>,
     /// The inputs whose series go on, by their places.
     inputs: Vec<Input>,
     /// The last time and value for each place, if there are inputs.
@@ -48,6 +49,15 @@ pub(crate) struct Input {
     pub(crate) sum: SumId,
 }
 
+/// A series that has left its group.
+pub(crate) struct EndedSeries {
+    pub(crate) fingerprint: u64,
+    pub(crate) state: SeriesState,
+    pub(crate) metric: u32,
+    /// The sums whose room it holds, if there is a budget.
+    pub(crate) held_sums: Vec<SumId>,
+}
+
 impl Followed {
     /// Creates a group of which only series such as `up` are sent. Each input has been added to its sum.
     pub(crate) fn new(id: SeriesId, plan: Plan, inputs: Vec<Input>) -> Self {
@@ -67,8 +77,8 @@ impl Followed {
             ],
             fingerprints: plan.fingerprints.into(),
             places: plan.roles.into_iter().map(place).collect(),
-            by_priority: plan.by_priority.into(),
-            unsummed: plan.unsummed,
+            units: plan.units.into(),
+            remarks: plan.remarks,
             inputs,
             histograms: HashMap::new(),
             sent: None,
@@ -90,7 +100,8 @@ impl Followed {
 
     pub(crate) fn bytes(&self) -> usize {
         let histograms: usize = self.histograms.values().map(Buckets::bytes).sum();
-        self.places.len() * SERIES_BYTES + histograms
+        let further_inputs = self.inputs.len().saturating_sub(self.places.len());
+        self.places.len() * SERIES_BYTES + further_inputs * size_of::<Input>() + histograms
     }
 
     /// Changes whether a series is sent.
@@ -111,6 +122,12 @@ impl Followed {
                 self.histograms.insert(place, *buckets);
             }
         }
+    }
+
+    /// Returns true if a series is added up, and has no last value.
+    pub(crate) fn lacks_last(&self, place: u32) -> bool {
+        let last = self.last.get(place as usize);
+        last.is_some_and(|last| last.0 == NO_VALUE.0) && !self.inputs_at(place).is_empty()
     }
 
     pub(crate) fn forget_values(&mut self) {
@@ -135,21 +152,26 @@ impl Followed {
                     buckets.map_or(Last::Number(number), Last::Histogram),
                 )
             });
+        let sums = inputs.iter().map(|input| sums.get(input.sum));
+        // The other operations say nothing about the type of the series.
+        let telling = sums
+            .clone()
+            .min_by_key(|sum| (!sum.is_counter(), sum.kind.addition != Addition::Values));
         Some(SeriesState {
             is_sent,
-            are_sums_sent: inputs.iter().any(|input| sums.is_sent(input.sum)),
-            kind: inputs.first().and_then(|input| sums.kind(input.sum)),
+            are_sums_sent: sums.clone().any(|sum| sum.is_sent),
+            kind: telling.map(|sum| sum.kind),
             last,
         })
     }
 
-    /// Ends the series that have a marker or no sample in `samples`, and returns their fingerprints and states. Without
+    /// Ends the series that have a marker or no sample in `samples`, and returns them. Without
     /// samples, all series end.
     pub(crate) fn end_series(
         &mut self,
         samples: Option<&KnownSamples>,
         sums: &mut Sums,
-    ) -> Vec<(u64, SeriesState)> {
+    ) -> Vec<EndedSeries> {
         let places: Vec<u32> = match samples {
             Some(samples) => {
                 let marked = (0..)
@@ -167,7 +189,17 @@ impl Followed {
             let Some(state) = self.state(place, sums) else {
                 continue;
             };
-            ended.push((self.fingerprints[place as usize], state));
+            let unit = self.units.get(place as usize);
+            let of_inputs = self.inputs_at(place).iter().map(|input| input.sum);
+            let held_sums =
+                Vec::from_iter(of_inputs.filter(|id| unit.is_some() && sums.get(*id).is_sent));
+            held_sums.iter().for_each(|id| sums.sum(*id).hold());
+            ended.push(EndedSeries {
+                fingerprint: self.fingerprints[place as usize],
+                state,
+                metric: unit.map_or(UNKNOWN_METRIC, |unit| unit.metric),
+                held_sums,
+            });
             self.places[place as usize].role = Role::Ended;
             self.histograms.remove(&place);
         }
@@ -181,8 +213,8 @@ impl Followed {
         ended
     }
 
-    /// Adds the increases since the last samples to their sums, and keeps the new values. A first value is no increase, as in
-    /// PromQL: the counter may be older than its first scrape.
+    /// Adds the increases since the last samples to their sums, and keeps the new values. A series without a last value has
+    /// no increase.
     pub(crate) fn add_samples(&mut self, samples: &KnownSamples, scrape_ms: i64, sums: &mut Sums) {
         let mut histograms = self.read_histograms(samples);
         for inputs in self.inputs.chunk_by(|one, other| one.place == other.place) {
@@ -203,6 +235,7 @@ impl Followed {
             let observations = buckets.map(|buckets| {
                 let observations = match self.histograms.remove(&place) {
                     Some(before) => buckets.increase_since(before),
+                    None if *last == (now.0, 0.0) => buckets.increase_since(buckets.emptied()),
                     None => buckets.emptied(),
                 };
                 self.histograms.insert(place, buckets);
@@ -217,6 +250,7 @@ impl Followed {
                 ) {
                     (Addition::Increases, false, None) => sum.add_number(increase(*last, now.1)),
                     (Addition::Increases, true, Some(added)) => sum.add_histogram(added.clone()),
+                    (Addition::Max | Addition::Min, _, None) => sum.add_number(now.1),
                     _ => {}
                 }
             }
@@ -224,17 +258,30 @@ impl Followed {
         }
     }
 
-    /// Adds the last values of gauges to their sums.
-    pub(crate) fn add_last_values(&self, sums: &mut Sums) {
+    /// Adds the last values to the gauges that are due, and notes the resolutions for the counters of native histograms.
+    pub(crate) fn add_last_values(
+        &self,
+        sums: &mut Sums,
+        resolutions: &mut HashMap<SumId, Resolution>,
+    ) {
         for input in &self.inputs {
             let (sum, (time_ms, number)) = (sums.sum(input.sum), self.last[input.place as usize]);
-            if sum.kind.addition != Addition::Values || time_ms == NO_VALUE.0 {
+            if !sum.is_due || time_ms == NO_VALUE.0 {
                 continue;
             }
-            if !sum.kind.is_native_histogram {
-                sum.add_number(number);
-            } else if let Some(buckets) = self.histograms.get(&input.place) {
-                sum.add_histogram(buckets.clone());
+            let buckets = sum
+                .kind
+                .is_native_histogram
+                .then(|| self.histograms.get(&input.place));
+            match (sum.kind.addition, buckets) {
+                (Addition::Increases, Some(Some(buckets))) => {
+                    let own = buckets.resolution();
+                    resolutions.entry(input.sum).or_insert(own).join(own);
+                }
+                (Addition::Increases, _) | (_, Some(None)) => {}
+                (_, Some(Some(buckets))) => sum.add_histogram(buckets.clone()),
+                (Addition::Count, None) => sum.add_number(1.0),
+                (_, None) => sum.add_number(number),
             }
         }
     }

@@ -26,7 +26,8 @@ impl Growth {
     }
 
     /// Names the metric with the most dropped series, and its label with the most values.
-    pub(crate) fn describe(&self) -> String {
+    /// `ended` is the number of the target's series that have ended and still have room.
+    pub(crate) fn describe(&self, ended: usize) -> String {
         let largest = self.metrics.iter().max_by_key(|(_, (_, dropped))| *dropped);
         let Some((metric, (series, _))) = largest else {
             return String::new();
@@ -41,6 +42,9 @@ impl Growth {
             Some((label, values)) => format!(
                 "the metric {metric} grows by the label {label}, which has {} values on one target",
                 values.len()
+            ),
+            None if ended > 0 => format!(
+                "the metric {metric} gets new series, while {ended} of one target that have ended keep their room for 20 minutes"
             ),
             None => format!(
                 "the metric {metric} grows by the label instance, with the number of targets"

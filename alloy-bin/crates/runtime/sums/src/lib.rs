@@ -6,15 +6,18 @@
 //! | file | content |
 //! | --- | --- |
 //! | `arguments.rs`, `rule.rs` | the arguments; one `aggregate` block |
-//! | `reduction.rs` | the task of a component, which writes the sums |
+//! | `reduction.rs`, `schedule.rs` | the task of a component, which writes the sums; its times |
 //! | `engine.rs` | the state of a component behind its lock |
 //! | `reducer.rs` | the traits of `alloy-scraping`, for one version of the arguments |
 //! | `kinds.rs` | the types on a page -> the way in which a series is added |
 //! | `plan.rs` | the labels of new series -> their sums |
 //! | `target.rs`, `followed.rs` | the series of one target; one group of them |
+//! | `first_values.rs` | the counters that count from zero |
+//! | `way_out.rs` | the labels that sums need at the endpoints |
 //! | `sums.rs`, `written.rs` | the totals; their samples |
 //! | `buckets.rs` | the arithmetic of native histograms |
-//! | `budgets.rs`, `growth.rs` | the series that each group sends; the metric and label that grow |
+//! | `budgets.rs`, `target/admission.rs` | the room of each group; the series that get it |
+//! | `unit.rs`, `growth.rs` | the series that belong together; the metric and label that grow |
 //! | `state.rs`, `state_file.rs` | a target's state for its next owner, and for a restart |
 //! | `problems.rs` | the entries for `alloy doctor` |
 //!
@@ -26,6 +29,7 @@ mod arguments;
 mod buckets;
 mod budgets;
 mod engine;
+mod first_values;
 mod followed;
 mod growth;
 mod kinds;
@@ -34,10 +38,13 @@ mod problems;
 mod reducer;
 mod reduction;
 mod rule;
+mod schedule;
 mod state;
 mod state_file;
 mod sums;
 mod target;
+mod unit;
+mod way_out;
 mod written;
 
 /// Items for the agent's other crates. They are no API, and may change in any version.

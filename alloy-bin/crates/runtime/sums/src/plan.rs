@@ -1,13 +1,21 @@
 //! [`Plan`]: what the rules make of a new group of series. This reads all its labels, so it is made outside the lock.
 
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::arguments::Arguments;
-use crate::kinds::{Addition, Kind, Stated, Types};
+use crate::buckets::Buckets;
+use crate::kinds::{Addition, Kind, Stated, Types, may_not_add_up};
 use crate::rule::Rule;
 use crate::state::State;
+use crate::sums::bytes_of_sum;
+use crate::unit::{Unit, metric_of};
+use crate::way_out;
+use alloy_component::internal::SeriesPath;
 use alloy_formats::telemetry::{
-    CUSTOM_BUCKETS_SCHEMA, KnownSamples, Labels, LabelsRef, Place, STALE_NAN, SampleBatch,
+    CUSTOM_BUCKETS_SCHEMA, KnownSamples, Labels, LabelsRef, Metadata, NativeHistogram, Place,
+    STALE_NAN, SampleBatch,
 };
 
 /// The meaning of each place of a group.
@@ -15,14 +23,26 @@ use alloy_formats::telemetry::{
 pub(crate) struct Plan {
     pub(crate) fingerprints: Vec<u64>,
     pub(crate) roles: Vec<Role>,
+    /// The unit of each place. Without a budget, it has only the metric.
+    pub(crate) units: Vec<Unit>,
     /// The different sums of the group.
-    pub(crate) sums: Vec<(Labels, Kind)>,
+    pub(crate) sums: Vec<PlannedSum>,
     /// The places that are added up, in their order, each with an index in `sums`.
     pub(crate) inputs: Vec<(u32, u32)>,
-    /// The places in the order in which they get room in a budget, if there is one: small metrics come first.
-    pub(crate) by_priority: Vec<u32>,
-    /// The reasons why matching series are not added up, each with the first metric that has it.
-    pub(crate) unsummed: Vec<(Unsummed, String)>,
+    /// The metrics whose increases are added up, each with the most events that a series of it has counted.
+    pub(crate) counted: HashMap<u32, f64>,
+    /// The places of `process_start_time_seconds`.
+    pub(crate) process_starts: Vec<u32>,
+    /// The findings for `alloy doctor`, each with the first metric that has it.
+    pub(crate) remarks: Vec<(Remark, String)>,
+}
+
+/// A sum that a group adds to.
+pub(crate) struct PlannedSum {
+    pub(crate) labels: Labels,
+    pub(crate) kind: Kind,
+    /// `None`: the receivers want no metadata, or it is not known.
+    pub(crate) family: Option<Arc<Metadata>>,
 }
 
 /// The treatment of a raw series.
@@ -44,8 +64,22 @@ pub(crate) enum Unsummed {
     Quantile,
     Untyped,
     CustomBuckets,
+    NativeExtreme,
     OtherType,
+    OtherTenant,
     NoMemory,
+}
+
+/// A finding about a series that a rule matches.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Remark {
+    Unsummed(Unsummed),
+    /// The name of a gauge suggests that its sum means nothing.
+    NotAdditive,
+    /// The sum keeps the label of its tenant, although the rule does not.
+    TenantKept,
+    /// A later rule drops the label `summed_by`.
+    PartDropped,
 }
 
 /// The source of the types of series.
@@ -63,6 +97,13 @@ pub(crate) struct Planner<'a> {
     /// The fingerprints of series such as `up`.
     pub(crate) own: &'a [u64],
     pub(crate) knowledge: Knowledge<'a>,
+    pub(crate) keeps_metadata: bool,
+    pub(crate) paths: &'a [SeriesPath],
+    /// Gets true for each rule that has a series.
+    pub(crate) used_rules: &'a [AtomicBool],
+    /// The memory that all sums of the component may take, and the test for those that it has already.
+    pub(crate) sum_bytes_max: usize,
+    pub(crate) has_sum: &'a dyn Fn(&Labels) -> bool,
 }
 
 /// A plan while it is made.
@@ -70,11 +111,20 @@ pub(crate) struct Planner<'a> {
 struct Draft {
     plan: Plan,
     sums: HashMap<(Labels, Kind), u32>,
+    sum_bytes: usize,
     /// The series that have an input. A page may repeat one with other timestamps.
     added: HashSet<u64>,
-    /// The number of each metric, and that of the metric at each place.
-    metrics: HashMap<String, usize>,
-    metric_at: Vec<usize>,
+    /// The metadata for each name of a sum.
+    families: HashMap<String, Option<Arc<Metadata>>>,
+}
+
+/// A series with a sample.
+#[derive(Clone, Copy)]
+struct Series<'a> {
+    labels: LabelsRef<'a>,
+    fingerprint: u64,
+    value: f64,
+    histogram: Option<&'a NativeHistogram>,
 }
 
 impl Planner<'_> {
@@ -83,146 +133,196 @@ impl Planner<'_> {
         let mut draft = Draft::default();
         let mut places = group.places().into_iter().zip(&group.points);
         let fits = group.for_each_part(&mut |part: &SampleBatch| {
-            for (series, (place, (_, value))) in part.iter().zip(&mut places) {
+            for (sample, (place, (_, value))) in part.iter().zip(&mut places) {
                 let has_ended = matches!(place, Place::Ended) || is_marker(*value);
-                self.add(series.labels, (!has_ended).then_some(place), &mut draft);
+                let series = Series {
+                    labels: sample.labels,
+                    fingerprint: sample.labels.fingerprint(),
+                    value: *value,
+                    histogram: match place {
+                        Place::With(extras) => extras.histogram.as_ref(),
+                        _ => None,
+                    },
+                };
+                let role = match has_ended {
+                    _ if self.own.contains(&series.fingerprint) => Role::Own,
+                    true => Role::Ended,
+                    false => self.apply_rules(series, &mut draft),
+                };
+                self.add(series, role, &mut draft.plan);
             }
         });
-        fits.then(|| draft.finish())
+        fits.then_some(draft.plan)
     }
 
-    /// Adds the next series. `place` is `None` if it has ended.
-    fn add(&self, labels: LabelsRef<'_>, place: Option<Place<'_>>, draft: &mut Draft) {
-        let fingerprint = labels.fingerprint();
-        let role = match place {
-            _ if self.own.contains(&fingerprint) => Role::Own,
-            None => Role::Ended,
-            Some(place) => self.apply_rules((labels, fingerprint), place, draft),
-        };
-        draft.plan.fingerprints.push(fingerprint);
-        draft.plan.roles.push(role);
-        if self.arguments.series_limit.is_some() {
-            draft.note_metric(name(labels));
+    /// Adds the next series.
+    fn add(&self, series: Series<'_>, role: Role, plan: &mut Plan) {
+        let name = name(series.labels);
+        if name == "process_start_time_seconds" && role != Role::Ended {
+            plan.process_starts.push(plan.roles.len() as u32);
         }
+        plan.fingerprints.push(series.fingerprint);
+        plan.roles.push(role);
+        plan.units.push(match self.arguments.series_limit {
+            Some(_) => Unit::of(series.labels),
+            None => Unit {
+                metric: metric_of(name),
+                labels: 0,
+            },
+        });
     }
 
-    fn apply_rules(
-        &self,
-        (labels, fingerprint): (LabelsRef<'_>, u64),
-        place: Place<'_>,
-        draft: &mut Draft,
-    ) -> Role {
+    fn apply_rules(&self, series: Series<'_>, draft: &mut Draft) -> Role {
         let (mut role, mut suffixes) = (Role::Raw, Vec::new());
         let mut is_first = None;
-        for rule in &self.arguments.rules {
+        for (rule, is_used) in self.arguments.rules.iter().zip(self.used_rules) {
             // Otherwise a query for the name would count the series twice.
-            if suffixes.contains(&&rule.suffix) || !rule.matches(labels) {
+            if suffixes.contains(&&rule.suffix) || !rule.matches(series.labels) {
                 continue;
             }
             suffixes.push(&rule.suffix);
-            match self.kind(rule, (labels, fingerprint), place) {
-                Ok(Some(kind))
-                    if *is_first.get_or_insert_with(|| draft.added.insert(fingerprint)) =>
+            is_used.store(true, Ordering::Relaxed);
+            let added = self.kind(rule, series).and_then(|kind| match kind {
+                Some(kind)
+                    if *is_first.get_or_insert_with(|| draft.added.insert(series.fingerprint)) =>
                 {
-                    draft.add_input(rule.sum_of(labels, self.part), kind);
+                    self.add_input(rule, series, kind, draft)
                 }
-                Ok(_) => {}
-                Err(reason) => {
-                    draft.plan.note_unsummed(reason, labels);
-                    continue;
-                }
+                _ => Ok(()),
+            });
+            match added {
+                Ok(()) if rule.keeps_raw => {}
+                Ok(()) => role = Role::Summed,
+                Err(reason) => draft.plan.note(Remark::Unsummed(reason), series.labels),
             }
-            if !rule.keeps_raw {
-                role = Role::Summed;
+            if added == Err(Unsummed::NoMemory) {
+                return Role::Raw;
             }
         }
         role
     }
 
-    /// Returns the kind of the sum to which a rule adds a series, or `None` if the series has no part in it.
-    fn kind(
+    /// Adds the next series to the sum of a rule.
+    fn add_input(
         &self,
         rule: &Rule,
-        (labels, fingerprint): (LabelsRef<'_>, u64),
-        place: Place<'_>,
-    ) -> Result<Option<Kind>, Unsummed> {
-        if labels.get("quantile").is_some() {
-            return Err(Unsummed::Quantile);
+        series: Series<'_>,
+        kind: Kind,
+        draft: &mut Draft,
+    ) -> Result<(), Unsummed> {
+        let (labels, remark) = way_out::sum_of(rule, series.labels, self.part, self.paths)?;
+        if let Some(remark) = remark {
+            draft.plan.note(remark, series.labels);
         }
-        let types = match &self.knowledge {
-            Knowledge::Page(types) => types,
-            Knowledge::State(state) => {
-                let kind = state
-                    .series
-                    .get(&fingerprint)
-                    .and_then(|series| series.kind);
-                return Ok(kind.map(|kind| with_addition(kind, rule.addition)));
+        let key = (labels, kind);
+        let index = match draft.sums.get(&key) {
+            Some(index) => *index,
+            None => {
+                let index = self.add_sum(rule, series, key.clone(), draft)?;
+                *draft.sums.entry(key).or_insert(index)
             }
         };
-        let histogram = match place {
-            Place::With(extras) => extras.histogram.as_ref(),
-            _ => None,
-        };
-        if histogram.is_some_and(|histogram| histogram.schema == CUSTOM_BUCKETS_SCHEMA) {
-            return Err(Unsummed::CustomBuckets);
+        let plan = &mut draft.plan;
+        plan.inputs.push((plan.roles.len() as u32, index));
+        if kind.addition == Addition::Increases {
+            let most = plan
+                .counted
+                .entry(metric_of(name(series.labels)))
+                .or_default();
+            *most = most.max(series.events());
         }
-        let addition = match (types.of(name(labels)), rule.addition) {
+        Ok(())
+    }
+
+    /// Adds a sum that is new to the plan, and returns its index.
+    fn add_sum(
+        &self,
+        rule: &Rule,
+        series: Series<'_>,
+        (labels, kind): (Labels, Kind),
+        draft: &mut Draft,
+    ) -> Result<u32, Unsummed> {
+        let bytes = draft.sum_bytes + bytes_of_sum(&labels);
+        if bytes > self.sum_bytes_max && !(self.has_sum)(&labels) {
+            return Err(Unsummed::NoMemory);
+        }
+        draft.sum_bytes = bytes;
+        let (of_sum, of_series) = (name(labels.as_ref()), name(series.labels));
+        if !draft.families.contains_key(of_sum) {
+            if kind.addition == Addition::Values && !rule.has_operation && may_not_add_up(of_series)
+            {
+                draft.plan.note(Remark::NotAdditive, series.labels);
+            }
+            if way_out::loses_part(&labels, self.paths) {
+                draft.plan.note(Remark::PartDropped, labels.as_ref());
+            }
+            let family = match &self.knowledge {
+                Knowledge::Page(types) if self.keeps_metadata => {
+                    Some(Arc::new(types.family_of_sum(of_series, &rule.suffix, kind)))
+                }
+                _ => None,
+            };
+            draft.families.insert(of_sum.to_owned(), family);
+        }
+        let family = draft.families[of_sum].clone();
+        draft.plan.sums.push(PlannedSum {
+            labels,
+            kind,
+            family,
+        });
+        Ok(draft.plan.sums.len() as u32 - 1)
+    }
+
+    /// Returns the kind of the sum to which a rule adds a series, or `None` if the series has no part in it.
+    fn kind(&self, rule: &Rule, series: Series<'_>) -> Result<Option<Kind>, Unsummed> {
+        if series.labels.get("quantile").is_some() {
+            return Err(Unsummed::Quantile);
+        }
+        let (stated, is_native_histogram) = match &self.knowledge {
+            Knowledge::Page(types) => (types.of(name(series.labels)), series.histogram.is_some()),
+            Knowledge::State(state) => {
+                let known = state.series.get(&series.fingerprint);
+                let Some(kind) = known.and_then(|series| series.kind) else {
+                    return Ok(None);
+                };
+                (Stated::Addable(kind.addition), kind.is_native_histogram)
+            }
+        };
+        let addition = match (stated, rule.addition) {
             (Stated::Created, _) => return Ok(None),
             (_, Some(addition)) | (Stated::Addable(addition), None) => addition,
             (Stated::Untyped, None) => return Err(Unsummed::Untyped),
         };
-        Ok(Some(Kind {
-            addition,
-            is_native_histogram: histogram.is_some(),
-        }))
-    }
-}
-
-impl Plan {
-    pub(crate) fn note_unsummed(&mut self, reason: Unsummed, labels: LabelsRef<'_>) {
-        if self.unsummed.iter().all(|(known, _)| *known != reason) {
-            self.unsummed.push((reason, name(labels).to_owned()));
+        let is_custom = series
+            .histogram
+            .is_some_and(|one| one.schema == CUSTOM_BUCKETS_SCHEMA);
+        match addition {
+            Addition::Max | Addition::Min if is_native_histogram => Err(Unsummed::NativeExtreme),
+            Addition::Increases | Addition::Values if is_custom => Err(Unsummed::CustomBuckets),
+            _ => Ok(Some(Kind {
+                addition,
+                is_native_histogram: is_native_histogram && addition != Addition::Count,
+            })),
         }
     }
 }
 
-impl Draft {
-    /// Adds the next series to a sum.
-    fn add_input(&mut self, labels: Labels, kind: Kind) {
-        let sums = &mut self.plan.sums;
-        let index = self.sums.entry((labels, kind)).or_insert_with_key(|sum| {
-            sums.push(sum.clone());
-            sums.len() as u32 - 1
-        });
-        self.plan
-            .inputs
-            .push((self.plan.roles.len() as u32, *index));
-    }
-
-    fn note_metric(&mut self, name: &str) {
-        let next = self.metrics.len();
-        let number = match self.metrics.get(name) {
-            Some(number) => *number,
-            None => *self.metrics.entry(name.to_owned()).or_insert(next),
-        };
-        self.metric_at.push(number);
-    }
-
-    fn finish(mut self) -> Plan {
-        let mut sizes = vec![0_u32; self.metrics.len()];
-        self.metric_at.iter().for_each(|metric| sizes[*metric] += 1);
-        self.plan.by_priority = (0..self.metric_at.len() as u32).collect();
-        self.plan
-            .by_priority
-            .sort_by_key(|place| sizes[self.metric_at[*place as usize]]);
-        self.plan
+impl Plan {
+    pub(crate) fn note(&mut self, remark: Remark, labels: LabelsRef<'_>) {
+        if self.remarks.iter().all(|(known, _)| *known != remark) {
+            self.remarks.push((remark, name(labels).to_owned()));
+        }
     }
 }
 
-fn with_addition(kind: Kind, addition: Option<Addition>) -> Kind {
-    Kind {
-        addition: addition.unwrap_or(kind.addition),
-        ..kind
+impl Series<'_> {
+    /// Returns the number of events that a counter has counted. The sum of their sizes is no such number.
+    fn events(&self) -> f64 {
+        match self.histogram {
+            Some(histogram) => Buckets::of(histogram).count(),
+            None if name(self.labels).ends_with("_sum") => 0.0,
+            None => self.value,
+        }
     }
 }
 

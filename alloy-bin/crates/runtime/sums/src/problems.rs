@@ -4,8 +4,9 @@ use std::collections::HashMap;
 use std::fmt::Display;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-use crate::plan::Unsummed;
+use crate::plan::{Remark, Unsummed};
 use alloy_component::{Condition, Fault, Reason};
+use alloy_ownership::Sharing;
 
 pub(crate) const OVER_LIMIT: Reason = Reason::filtered("series_limit");
 
@@ -45,6 +46,49 @@ const OTHER_TYPE: Fault = Fault::error(
     "Set `type` in the block `aggregate`, or keep a label in which these targets differ.",
 );
 
+const NATIVE_EXTREME: Fault = Fault::error(
+    "Series not summed",
+    "an `aggregate` asks for the maximum or minimum of native histograms, which have none and are sent as they are",
+    "Leave them out of `match`, or sum them in another block.",
+);
+
+const OTHER_TENANT: Fault = Fault::error(
+    "Series not summed",
+    "an `aggregate` drops a label from which a later rule makes the tenant, so its series are sent as they are",
+    "Keep that label with `by` or `without`. The series of different tenants are never added up.",
+);
+
+const TENANT_KEPT: Fault = Fault::notice(
+    "Sums keep their tenant",
+    "an `aggregate` would drop the label of `tenant_label`, so its sums keep that label all the same",
+    "Keep that label with `by` or `without`. The series of different tenants are never added up.",
+);
+
+const NOT_ADDITIVE: Fault = Fault::notice(
+    "Sum without meaning",
+    "an `aggregate` adds up a gauge whose name suggests a maximum, an average, a ratio or a time",
+    "Match it in an earlier block with operation = \"max\" or \"min\". If the sum is intended, set operation = \"sum\".",
+);
+
+const PARTS_COLLIDE: Fault = Fault::error(
+    "Parts of sums collide",
+    "a later rule drops the label `summed_by`, so the members write their parts of a sum to one series, and it is wrong",
+    "Keep `summed_by` in the rules of `prometheus.relabel` and `write_relabel_config`.",
+);
+
+const PART_DROPPED: Fault = Fault::notice(
+    "Sums lose their part",
+    "a later rule drops the label `summed_by`, so a sum is only right while no other agent or component writes it",
+    "Keep `summed_by` in the rules of `prometheus.relabel` and `write_relabel_config`.",
+);
+
+/// `alloy doctor` lists this only if all members have it.
+pub(crate) const UNUSED_RULE: Fault = Fault::notice(
+    "Rule without series",
+    "an `aggregate` has had no series",
+    "Correct its `match`. It never gets `up` and `scrape_*`, nor the series of an earlier block with the same suffix.",
+);
+
 const NO_MEMORY: Fault = Fault::error(
     "Series not summed",
     "there is no memory for further sums, so their series are sent as they are",
@@ -67,13 +111,19 @@ impl TargetFaults {
     }
 }
 
-/// Returns the fault of a metric whose series are sent although a rule matches them.
-pub(crate) fn fault_of(reason: Unsummed) -> &'static Fault {
-    match reason {
-        Unsummed::Quantile => &QUANTILE,
-        Unsummed::Untyped => &UNTYPED,
-        Unsummed::CustomBuckets => &CUSTOM_BUCKETS,
-        Unsummed::OtherType => &OTHER_TYPE,
-        Unsummed::NoMemory => &NO_MEMORY,
+/// Returns the fault for a remark. `sharing` tells whether other members write parts of the same sums.
+pub(crate) fn fault_of(remark: Remark, sharing: Sharing) -> &'static Fault {
+    match remark {
+        Remark::Unsummed(Unsummed::Quantile) => &QUANTILE,
+        Remark::Unsummed(Unsummed::Untyped) => &UNTYPED,
+        Remark::Unsummed(Unsummed::CustomBuckets) => &CUSTOM_BUCKETS,
+        Remark::Unsummed(Unsummed::NativeExtreme) => &NATIVE_EXTREME,
+        Remark::Unsummed(Unsummed::OtherType) => &OTHER_TYPE,
+        Remark::Unsummed(Unsummed::OtherTenant) => &OTHER_TENANT,
+        Remark::Unsummed(Unsummed::NoMemory) => &NO_MEMORY,
+        Remark::NotAdditive => &NOT_ADDITIVE,
+        Remark::TenantKept => &TENANT_KEPT,
+        Remark::PartDropped if sharing == Sharing::Clustered => &PARTS_COLLIDE,
+        Remark::PartDropped => &PART_DROPPED,
     }
 }

@@ -1,9 +1,11 @@
 //! [`Rules`] and [`Run`]: the scraper's view of an [`Engine`]. They read labels outside its lock, and report what it finds.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use crate::arguments::Arguments;
 use crate::engine::{Engine, Locked};
+use crate::first_values::FirstValues;
 use crate::followed::SERIES_BYTES;
 use crate::growth::Growth;
 use crate::kinds::{Addition, Types};
@@ -12,17 +14,21 @@ use crate::problems::{LIMIT_REACHED, OVER_LIMIT, fault_of};
 use crate::rule::PART_LABEL;
 use crate::state::{SeriesState, State};
 use crate::sums::{Birth, MEMORY_MS};
-use crate::target::{Reduced, Shared, Target};
-use alloy_component::internal::long_work;
+use crate::target::{Beginning, Reduced, Shared, Target};
+use alloy_component::internal::{SeriesPath, long_work};
 use alloy_component::{Condition, discard};
 use alloy_formats::telemetry::{KnownSamples, Labels, SampleBatch, SeriesId};
-use alloy_scraping::internal::{Arrival, Reducer, ScrapeResult, Start, StateDetail, TargetReducer};
+use alloy_scraping::internal::{
+    Arrival, BatchKind, Reducer, ScrapeResult, Start, StateDetail, TargetReducer,
+};
 use alloy_scraping::now_ms;
 
 /// The longest time between the moves of two targets of a group: a new owner waits so long for the old one.
 const MOVE_MS_MAX: i64 = 30_000;
 /// The time after which the metric and the label that grow are looked for again.
 const CAUSE_AGE_MS_MAX: i64 = 60_000;
+/// The time for which the process of a new target may have run and still count from zero. A pod takes that long to be discovered.
+const YOUNG_MS: i64 = 60_000;
 /// The number of inherited series from which their labels take more than some milliseconds to read.
 const MANY_SERIES: usize = 10_000;
 
@@ -31,6 +37,8 @@ const MANY_SERIES: usize = 10_000;
 pub(crate) struct Rules {
     pub(crate) engine: Arc<Engine>,
     pub(crate) arguments: Arc<Arguments>,
+    /// True for each rule that has had a series.
+    pub(crate) used: Arc<[AtomicBool]>,
 }
 
 /// One run of a target.
@@ -44,6 +52,8 @@ struct Run {
     keeps_metadata: bool,
     /// The groups of the last batch.
     known: Vec<SeriesId>,
+    /// The ways to the endpoints for which these were planned.
+    paths: Arc<[SeriesPath]>,
     /// True if the sums lack the gauges of a target that has moved here, until its first scrape.
     is_awaited: bool,
     /// The faults of the last page.
@@ -68,16 +78,12 @@ impl Reducer for Rules {
     }
 
     fn preview(&self, page: &SampleBatch, own: &[u64]) -> SampleBatch {
-        let planner = self.planner(own, Knowledge::Page(types(page)));
-        let mut sent = SampleBatch::default();
-        for group in &*page.groups().unwrap_or_default() {
-            let Some(plan) = planner.plan(group) else {
-                continue;
-            };
+        let (groups, mut sent) = (page.groups().unwrap_or_default(), SampleBatch::default());
+        for (group, plan) in self.plan(groups.iter(), (own, false), Knowledge::Page(types(page))) {
             let raw = group
                 .samples()
                 .filter(|(place, _)| plan.roles[*place as usize] != Role::Summed);
-            let sums = plan.sums.iter().map(|(labels, _)| labels.as_ref());
+            let sums = plan.sums.iter().map(|sum| sum.labels.as_ref());
             for labels in raw.map(|(_, sample)| sample.labels).chain(sums) {
                 sent.push_labels(labels);
                 sent.push_value(0, 0.0);
@@ -92,12 +98,9 @@ impl Rules {
         let last_state = self.last_state(&start, now_ms);
         let has_state = last_state.is_some();
         let mut state = last_state.unwrap_or_default();
-        let planner = self.planner(&start.own, Knowledge::State(&state));
         let groups = start.series.groups().unwrap_or_default();
-        let plans: Vec<Plan> = groups
-            .iter()
-            .filter_map(|group| planner.plan(group))
-            .collect();
+        let plans = self.plan(groups.iter(), (&start.own, false), Knowledge::State(&state));
+        let plans = Vec::from_iter(plans.into_iter().map(|(_, plan)| plan));
         if !has_state {
             // The last run had no rules, so it has sent all series.
             let series = plans
@@ -113,18 +116,31 @@ impl Rules {
                 .extend(raw.map(|(fingerprint, _)| (*fingerprint, sent.clone())));
         }
         let (group, group_id) = self.group_of(&start);
-        let has_moved = !matches!(start.arrival, Arrival::New | Arrival::Restarted);
+        let has_moved = !matches!(
+            start.arrival,
+            Arrival::New | Arrival::Relabeled { .. } | Arrival::Restarted
+        );
+        let interval_ms = self.arguments.interval_ms(start.interval);
         let mut locked = self.engine.lock();
         if start.arrival == Arrival::Orphaned {
             end_gauges_of(&state.part, &plans, &mut locked);
         }
         if has_state && start.arrival != Arrival::Restarted {
-            self.note_move(group_id, now_ms, &mut locked.shared);
+            note_move(group_id, interval_ms, now_ms, &mut locked.shared);
         }
         locked.last_run += 1;
         locked.count_memory();
         let number = locked.last_run;
-        let mut target = Target::new(number, group_id, state, now_ms, &mut locked.shared);
+        let beginning = Beginning {
+            run: number,
+            group: group_id,
+            interval_ms,
+            first_values: self
+                .has_sums()
+                .then(|| FirstValues::new(self.uncounted_since_ms(start.arrival, now_ms))),
+            time_ms: now_ms,
+        };
+        let mut target = Target::new(beginning, state, &mut locked.shared);
         // Without the page, the values belong to no sum before the first scrape.
         target.is_waiting |= plans.is_empty();
         for plan in plans {
@@ -139,11 +155,14 @@ impl Rules {
             );
         }
         let is_awaited = has_moved && target.is_waiting;
+        if has_moved {
+            target.note_move(&mut locked.shared.sums);
+        }
         locked.target_bytes += target.bytes();
         if let Some(replaced) = locked.targets.insert(start.key, target) {
             locked.end(replaced);
         }
-        if has_moved {
+        if locked.intervals_ms.insert(interval_ms) || has_moved {
             self.engine.moved.notify_one();
         }
         Run {
@@ -154,8 +173,19 @@ impl Rules {
             own: start.own,
             keeps_metadata: start.keeps_metadata,
             known: Vec::new(),
+            paths: locked.paths.clone(),
             is_awaited,
             faults: Vec::new(),
+        }
+    }
+
+    /// Returns the time after which nobody has counted the increases of a target that begins a run.
+    fn uncounted_since_ms(&self, arrival: Arrival, now_ms: i64) -> i64 {
+        let young_ms = self.engine.began_ms.max(now_ms - YOUNG_MS);
+        match arrival {
+            Arrival::New => young_ms,
+            Arrival::Relabeled { since_ms } => young_ms.max(since_ms),
+            _ => now_ms,
         }
     }
 
@@ -194,20 +224,32 @@ impl Rules {
         (Labels::new(names), start.key)
     }
 
-    /// Notes that a target of a group has come or gone with its series.
-    fn note_move(&self, group: u64, now_ms: i64, shared: &mut Shared) {
-        // The sums of a target that comes without its page are known after its first scrape.
-        let interval_ms = self.arguments.interval.as_millis() as i64;
-        shared.budgets.of(group).settles_ms = now_ms + MOVE_MS_MAX.max(interval_ms);
-    }
-
-    fn planner<'a>(&'a self, own: &'a [u64], knowledge: Knowledge<'a>) -> Planner<'a> {
-        Planner {
+    /// Returns the groups whose labels fit, each with its plan.
+    fn plan<'a>(
+        &self,
+        groups: impl Iterator<Item = &'a KnownSamples>,
+        (own, keeps_metadata): (&[u64], bool),
+        knowledge: Knowledge<'_>,
+    ) -> Vec<(&'a KnownSamples, Plan)> {
+        let (paths, sum_bytes_max) = {
+            let mut locked = self.engine.lock();
+            locked.count_memory();
+            (locked.paths.clone(), locked.shared.sum_bytes_max)
+        };
+        let planner = Planner {
             arguments: &self.arguments,
             part: &self.engine.part,
             own,
             knowledge,
-        }
+            keeps_metadata,
+            paths: &paths,
+            used_rules: &self.used,
+            sum_bytes_max,
+            has_sum: &|labels| self.engine.lock().shared.sums.contains(labels),
+        };
+        groups
+            .filter_map(|group| Some((group, planner.plan(group)?)))
+            .collect()
     }
 }
 
@@ -234,18 +276,22 @@ impl TargetReducer for Run {
                 .retain(|group| self.known.contains(&group.series));
         }
         let (reduced, has_dropped) = self.apply(&groups, plans, result).unwrap_or_default();
-        if !result.has_failed {
+        if result.kind != BatchKind::Failure {
             let excess = has_dropped.then(|| self.report_excess(&groups, result.time_ms));
-            let raise = |(reason, metric): &(_, String)| {
-                self.rules.engine.faults.raise(fault_of(*reason), metric)
+            let raise = |(remark, metric): &(_, String)| {
+                let engine = &self.rules.engine;
+                engine
+                    .faults
+                    .raise(fault_of(*remark, engine.sharing), metric)
             };
-            self.faults = reduced.unsummed.iter().map(raise).chain(excess).collect();
+            self.faults = reduced.remarks.iter().map(raise).chain(excess).collect();
         }
         if reduced.dropped > 0 {
             discard(&OVER_LIMIT, reduced.dropped as u64, "");
         }
 
         if std::mem::take(&mut self.is_awaited) {
+            self.with_target(|target, shared| target.note_move(&mut shared.sums));
             self.rules.engine.moved.notify_one();
         }
         let metadata = batch.shared_metadata().filter(|_| self.keeps_metadata);
@@ -293,19 +339,26 @@ impl Run {
         batch: &SampleBatch,
         groups: &[KnownSamples],
     ) -> Vec<(SeriesId, Plan)> {
+        let paths = self.rules.engine.lock().paths.clone();
+        if !Arc::ptr_eq(&paths, &self.paths) && self.rules.has_sums() {
+            self.known.clear();
+        }
+        self.paths = paths;
         self.known
             .retain(|id| groups.iter().any(|group| group.series == *id));
         if self.known.len() == groups.len() {
             return Vec::new();
         }
-        let planner = self.rules.planner(&self.own, Knowledge::Page(types(batch)));
         let new = groups
             .iter()
             .rev()
             .filter(|group| !self.known.contains(&group.series));
-        let plans: Vec<_> = new
-            .filter_map(|group| Some((group.series, planner.plan(group)?)))
-            .collect();
+        let plans = self.rules.plan(
+            new,
+            (&self.own, self.keeps_metadata),
+            Knowledge::Page(types(batch)),
+        );
+        let plans = Vec::from_iter(plans.into_iter().map(|(group, plan)| (group.series, plan)));
         self.known.extend(plans.iter().map(|(id, _)| *id));
         plans
     }
@@ -367,7 +420,10 @@ impl Run {
                 }
             });
         }
-        growth.describe()
+        growth.describe(
+            self.with_target(|target, _| target.ended_with_room())
+                .unwrap_or(0),
+        )
     }
 }
 
@@ -391,12 +447,23 @@ impl Drop for Run {
                     .engine
                     .note_departure(self.key, &target, now_ms(), &mut locked);
             }
-            self.rules
-                .note_move(target.group, now_ms(), &mut locked.shared);
+            note_move(
+                target.group,
+                target.interval_ms,
+                now_ms(),
+                &mut locked.shared,
+            );
+            target.note_move(&mut locked.shared.sums);
             self.rules.engine.moved.notify_one();
         }
         locked.end(target);
     }
+}
+
+/// Notes that a target of a group has come or gone with its series.
+fn note_move(group: u64, interval_ms: i64, now_ms: i64, shared: &mut Shared) {
+    // The sums of a target that comes without its page are known after its first scrape.
+    shared.budgets.of(group).settles_ms = now_ms + MOVE_MS_MAX.max(interval_ms);
 }
 
 fn types(batch: &SampleBatch) -> Types<'_> {
@@ -406,8 +473,8 @@ fn types(batch: &SampleBatch) -> Types<'_> {
 /// Lets the next write end the gauges of a member that is gone. Queries would add them to this member's for five minutes.
 fn end_gauges_of(part: &str, plans: &[Plan], locked: &mut Locked) {
     let sums = plans.iter().flat_map(|plan| &plan.sums);
-    for (labels, _) in sums.filter(|(_, kind)| kind.addition == Addition::Values) {
-        let theirs = Labels::new(labels.iter().chain([(PART_LABEL, part)]));
+    for sum in sums.filter(|sum| sum.kind.addition != Addition::Increases) {
+        let theirs = Labels::new(sum.labels.iter().chain([(PART_LABEL, part)]));
         locked
             .orphans
             .entry(part.to_owned())

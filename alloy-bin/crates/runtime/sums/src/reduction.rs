@@ -1,6 +1,7 @@
 //! [`Reduction`]: the sums and budgets of a running component. It writes the sums, and saves the states for a restart.
 
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -10,14 +11,17 @@ use tokio_util::sync::CancellationToken;
 
 use crate::arguments::Arguments;
 use crate::engine::Engine;
-use crate::problems::{OVER_LIMIT, STATE_UNUSABLE};
+use crate::problems::{OVER_LIMIT, STATE_UNUSABLE, UNUSED_RULE};
 use crate::reducer::Rules;
+use crate::schedule::Schedule;
 use crate::state_file::{self, States};
-use alloy_component::internal::long_work;
-use alloy_component::{Account, Context, Fanout, Removal, discard, report};
-use alloy_formats::telemetry::{Labels, Page, SampleBatch};
+use crate::sums::Due;
+use alloy_component::internal::{ClusterName, long_work};
+use alloy_component::{Account, Condition, Context, Fanout, Removal, discard, report};
+use alloy_formats::telemetry::{Page, SampleBatch};
+use alloy_ownership::Sharing;
 use alloy_scraping::internal::{Reducer, StateDetail};
-use alloy_scraping::{Slots, now_ms};
+use alloy_scraping::now_ms;
 use alloy_system::internal::BoxFuture;
 
 /// The time in which the moves of targets are collected for one write.
@@ -30,12 +34,16 @@ const SAVE_PAUSE: Duration = Duration::from_secs(60);
 const SAVED_PATIENCE: Duration = Duration::from_secs(600);
 /// The most batches of markers that wait for a receiver that is full.
 const OWED_MAX: usize = 64;
+/// The most rules without series that are listed.
+const UNUSED_LISTED_MAX: usize = 20;
 
 /// The sums and budgets of one component.
 #[doc(hidden)]
 pub struct Reduction {
     id: Arc<str>,
+    /// The name of the member, after that of its cluster.
     member: String,
+    sharing: Sharing,
     storage: PathBuf,
     removal: Removal,
     account: Account,
@@ -58,14 +66,27 @@ struct Writer<'a> {
     saved: Option<(u64, Instant)>,
     /// The markers that receivers have refused.
     owed: Vec<SampleBatch>,
+    unused_rules: Vec<Condition>,
 }
 
 impl Reduction {
     /// Creates a reduction without rules, which does nothing.
-    pub fn new(context: &Context) -> Self {
+    pub fn new(context: &Context, sharing: Sharing) -> Self {
+        let (ownership, cluster) = (
+            &context.ownership,
+            context.ownership.shared::<ClusterName>(),
+        );
         Reduction {
             id: context.id.clone(),
-            member: context.ownership.me(),
+            member: match cluster.get() {
+                Some(cluster) => format!("{cluster}/{}", ownership.me()),
+                None => ownership.me(),
+            },
+            sharing: if ownership.has_cluster() {
+                sharing
+            } else {
+                Sharing::Alone
+            },
             storage: context.storage.clone(),
             removal: context.removal.clone(),
             account: context.health.account().clone(),
@@ -93,6 +114,7 @@ impl Reduction {
                 rules(engine, arguments)
             }
         };
+        rules.engine.set_paths(receivers.paths());
         *current = Some(Current {
             rules: rules.clone(),
             receivers: receivers.clone(),
@@ -142,6 +164,7 @@ impl Reduction {
                 started: Instant::now(),
                 saved: None,
                 owed: Vec::new(),
+                unused_rules: Vec::new(),
             };
             let stopping = async {
                 stop.cancelled().await;
@@ -161,7 +184,11 @@ impl Reduction {
             self.account.enter(|| report(&STATE_UNUSABLE, detail));
             States::new()
         });
-        Arc::new(Engine::new(part(&self.member, &self.id), saved))
+        Arc::new(Engine::new(
+            part(&self.member, &self.id),
+            self.sharing,
+            saved,
+        ))
     }
 
     fn get(&self) -> Option<Current> {
@@ -177,19 +204,21 @@ impl Writer<'_> {
     /// Writes in each interval, and after moves. A write is never cut off, because it takes samples out of the engine.
     async fn run(&mut self, stop: &CancellationToken) {
         let reduction = self.reduction;
-        let mut last_slot_ms = None;
+        let mut schedule = Schedule::new(&reduction.id);
         loop {
-            let Some(Current { rules, .. }) = reduction.get() else {
+            let Some(Current { rules, receivers }) = reduction.get() else {
                 tokio::select! {
                     () = stop.cancelled() => return,
                     () = reduction.changed.notified() => continue,
                 }
             };
+            rules.engine.set_paths(receivers.paths());
             self.save_changes(&rules).await;
-            // All members write a component's sums at the same time.
-            let key = Labels::new([("id", &*reduction.id)]).as_ref().fingerprint();
-            let slots = Slots::new(key, rules.arguments.interval.as_millis() as i64);
-            let slot_ms = slots.next(last_slot_ms, now_ms());
+            let mut intervals_ms = rules.engine.lock().intervals_ms.clone();
+            if intervals_ms.is_empty() {
+                intervals_ms.insert(rules.arguments.interval_ms(rules.arguments.idle_interval));
+            }
+            let (slot_ms, interval_ms) = schedule.next(&intervals_ms, now_ms());
             let wait = Duration::from_millis((slot_ms - now_ms()).max(0) as u64);
             tokio::select! {
                 () = stop.cancelled() => return,
@@ -197,14 +226,22 @@ impl Writer<'_> {
                 () = tokio::time::sleep(wait) => {}
                 () = rules.engine.moved.notified() => tokio::time::sleep(MOVE_PAUSE.min(wait)).await,
             }
+            // A later component may have got other rules.
+            rules.engine.set_paths(receivers.paths());
             // A timer may end a moment early.
             let delay_ms = now_ms() - slot_ms;
-            if delay_ms >= -2 {
-                last_slot_ms = Some(slot_ms);
+            if delay_ms < -2 {
+                self.write(Due::Moved, now_ms()).await;
+                continue;
             }
-            let is_on_time = (-2..=DELAY_MS_MAX).contains(&delay_ms);
-            self.write(if is_on_time { slot_ms } else { now_ms() })
-                .await;
+            schedule.done(interval_ms);
+            let time_ms = if delay_ms <= DELAY_MS_MAX {
+                slot_ms
+            } else {
+                now_ms()
+            };
+            self.write(Due::Interval(interval_ms), time_ms).await;
+            self.list_unused(&rules);
         }
     }
 
@@ -215,34 +252,62 @@ impl Writer<'_> {
         };
         let mut states = long_work(|| rules.engine.states(StateDetail::Values, now_ms()));
         rules.engine.end_targets();
-        self.write(now_ms()).await;
+        self.write(Due::All, now_ms()).await;
         if self.reduction.removal.is_announced() || !rules.arguments.reduces() {
             states.clear();
         }
         self.save(states).await;
     }
 
-    async fn write(&mut self, time_ms: i64) {
+    async fn write(&mut self, due: Due, time_ms: i64) {
         let Some(Current { rules, receivers }) = self.reduction.get() else {
             return;
         };
         for markers in std::mem::take(&mut self.owed) {
             self.send_markers(markers, &receivers).await;
         }
-        for written in long_work(|| rules.engine.write(time_ms)) {
+        for written in long_work(|| rules.engine.write(due, time_ms)) {
             // The next total has the increases of one that is refused. A zero is not repeated, because it would be a reset
             // for a receiver that has taken the values.
-            for batch in written.zeros.iter().chain(&written.values) {
-                if let Err(error) = receivers.offer(batch).await {
+            for batch in written
+                .zeros
+                .into_batches()
+                .chain(written.values.into_batches())
+            {
+                if let Err(error) = receivers.offer(&batch).await {
                     tracing::debug!(%error, "sums were refused");
                 }
             }
-            for markers in written.markers {
+            for markers in written.markers.into_batches() {
                 self.send_markers(markers, &receivers).await;
             }
             if written.dropped > 0 {
                 discard(&OVER_LIMIT, written.dropped as u64, "");
             }
+        }
+    }
+
+    /// Lists the rules that have had no series, once all targets have had a scrape.
+    fn list_unused(&mut self, rules: &Rules) {
+        let has_all = rules
+            .engine
+            .lock()
+            .targets
+            .values()
+            .all(|target| target.has_scraped);
+        let numbered = (1..).zip(&rules.arguments.rules).zip(&*rules.used);
+        let unused = numbered.filter(|(_, is_used)| !is_used.load(Ordering::Relaxed));
+        let unused = Vec::from_iter(unused.take(UNUSED_LISTED_MAX));
+        if has_all {
+            self.unused_rules
+                .resize_with(unused.len(), Condition::default);
+        }
+        self.unused_rules.truncate(unused.len());
+        for (condition, ((number, rule), _)) in self.unused_rules.iter().zip(unused) {
+            condition.raise(
+                &UNUSED_RULE,
+                format_args!("block {number}, which matches {}", rule.text),
+            );
         }
     }
 
@@ -293,7 +358,7 @@ pub struct Trial(Arc<Rules>);
 impl Trial {
     /// Returns `None` if the component has neither sums nor a budget.
     pub fn new(arguments: &Arguments, member: &str, id: &str) -> Option<Self> {
-        let engine = || Arc::new(Engine::new(part(member, id), States::new()));
+        let engine = || Arc::new(Engine::new(part(member, id), Sharing::Alone, States::new()));
         arguments
             .reduces()
             .then(|| Trial(rules(engine(), arguments)))
@@ -306,7 +371,8 @@ impl Trial {
 
     /// Returns the values of the sums.
     pub fn values(&self, time_ms: i64) -> Vec<SampleBatch> {
-        self.0.engine.write(time_ms).swap_remove(0).values
+        let written = self.0.engine.write(Due::All, time_ms).swap_remove(0);
+        written.values.into_batches().collect()
     }
 }
 
@@ -315,6 +381,11 @@ pub(crate) fn rules(engine: Arc<Engine>, arguments: &Arguments) -> Arc<Rules> {
     Arc::new(Rules {
         engine,
         arguments: Arc::new(arguments.clone()),
+        used: arguments
+            .rules
+            .iter()
+            .map(|_| AtomicBool::new(false))
+            .collect(),
     })
 }
 

@@ -18,14 +18,16 @@ pub(crate) const COMMA: &str =
 #[derive(Debug, Clone)]
 pub(crate) struct Rule {
     /// The text of `match`, by which selectors are compared.
-    text: String,
+    pub(crate) text: String,
     /// `None`: the text is invalid.
     selector: Option<Selector>,
     labels: Kept,
     pub(crate) keeps_raw: bool,
     pub(crate) suffix: String,
-    /// The value of `type`, which overrides the page.
+    /// The result of `type` or `operation`, which overrides the page.
     pub(crate) addition: Option<Addition>,
+    /// True if the block names its `operation`.
+    pub(crate) has_operation: bool,
 }
 
 /// The labels that the sums of a rule keep.
@@ -41,10 +43,16 @@ impl Rule {
         selector.is_some_and(|selector| selector.matches(series))
     }
 
-    /// Returns the labels of the sum to which a series is added.
-    pub(crate) fn sum_of(&self, series: LabelsRef<'_>, part: &str) -> Labels {
+    /// Returns the labels of the sum to which a series is added. It also keeps the labels for which `is_needed` is true.
+    pub(crate) fn sum_of(
+        &self,
+        series: LabelsRef<'_>,
+        part: &str,
+        is_needed: impl Fn(&str) -> bool,
+    ) -> Labels {
         let name = [series.get("__name__").unwrap_or_default(), &self.suffix].concat();
-        let kept = series.iter().filter(|(label, _)| self.labels.keeps(label));
+        let is_kept = |(label, _): &(&str, &str)| self.labels.keeps(label) || is_needed(label);
+        let kept = series.iter().filter(is_kept);
         Labels::new(kept.chain([("__name__", &*name), (PART_LABEL, part)]))
     }
 }
@@ -99,8 +107,15 @@ impl Decode for Rule {
         let selector = read_selector(body, &text);
         let labels = Kept::read(body);
         let keeps_raw = body.optional("keep_raw", false);
+        let operation: Option<String> = body.optional("operation", None);
+        let has_operation = operation.is_some();
+        let operation = operation.unwrap_or_else(|| "sum".to_owned());
+        let addition = read_addition(body, &operation);
         let suffix: Option<String> = body.optional("suffix", None);
-        let suffix = suffix.unwrap_or_else(|| if keeps_raw { ":sum" } else { "" }.to_owned());
+        // A number of series is another quantity than their values.
+        let needs_suffix = keeps_raw || addition == Some(Addition::Count);
+        let suffix = suffix.or_else(|| needs_suffix.then(|| format!(":{operation}")));
+        let suffix = suffix.unwrap_or_default();
         if keeps_raw && suffix.is_empty() {
             body.error_at("suffix", "with keep_raw, sums need another name than their series, or queries would count both");
         }
@@ -108,18 +123,6 @@ impl Decode for Rule {
         if !suffix.chars().all(is_of_name) {
             body.error_at("suffix", "may only have letters, digits, `_` and `:`");
         }
-        let addition = match body.optional::<Option<String>>("type", None).as_deref() {
-            None => None,
-            Some("counter") => Some(Addition::Increases),
-            Some("gauge") => Some(Addition::Values),
-            Some(_) => {
-                body.error_at(
-                    "type",
-                    "must be \"counter\" or \"gauge\"; histograms are counters",
-                );
-                None
-            }
-        };
         Rule {
             text,
             selector,
@@ -127,8 +130,35 @@ impl Decode for Rule {
             keeps_raw,
             suffix,
             addition,
+            has_operation,
         }
     }
+}
+
+fn read_addition(body: &mut Body<'_>, operation: &str) -> Option<Addition> {
+    let stated: Option<String> = body.optional("type", None);
+    let (argument, message) = match (operation, stated.as_deref()) {
+        ("sum", None) => return None,
+        ("sum", Some("counter")) => return Some(Addition::Increases),
+        ("sum", Some("gauge")) => return Some(Addition::Values),
+        ("max", None | Some("gauge")) => return Some(Addition::Max),
+        ("min", None | Some("gauge")) => return Some(Addition::Min),
+        ("count", None | Some("gauge")) => return Some(Addition::Count),
+        ("sum", _) => (
+            "type",
+            "must be \"counter\" or \"gauge\"; histograms are counters",
+        ),
+        ("max" | "min" | "count", _) => (
+            "type",
+            "this operation gives a gauge for series of any type: remove `type`",
+        ),
+        _ => (
+            "operation",
+            "must be \"sum\", \"max\", \"min\" or \"count\"; for an average, divide a sum by a count in the query",
+        ),
+    };
+    body.error_at(argument, message);
+    None
 }
 
 fn read_selector(body: &mut Body<'_>, text: &str) -> Option<Selector> {
@@ -152,5 +182,6 @@ impl PartialEq for Rule {
     fn eq(&self, other: &Self) -> bool {
         (&self.text, &self.labels, &self.suffix) == (&other.text, &other.labels, &other.suffix)
             && (self.keeps_raw, self.addition) == (other.keeps_raw, other.addition)
+            && self.has_operation == other.has_operation
     }
 }

@@ -105,7 +105,10 @@ impl SeriesState {
             (SENT, self.is_sent),
             (SUMS_SENT, self.are_sums_sent),
             (INCREASES, addition == Some(Addition::Increases)),
-            (VALUES, addition == Some(Addition::Values)),
+            (
+                VALUES,
+                addition.is_some_and(|one| one != Addition::Increases),
+            ),
             (
                 NATIVE,
                 self.kind.is_some_and(|kind| kind.is_native_histogram),

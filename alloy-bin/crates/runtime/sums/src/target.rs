@@ -1,18 +1,24 @@
 //! [`Target`]: the series of one target, as they come, go and change their groups.
 
+mod admission;
+
 use std::collections::hash_map::Entry;
 
 use crate::budgets::Budgets;
-use crate::followed::{Followed, Input, Place};
-use crate::plan::{Plan, Role, Unsummed};
-use crate::state::{SeriesState, State};
-use crate::sums::{Birth, MEMORY_MS, Sums};
+use crate::first_values::{FirstValues, Judgement};
+use crate::followed::{EndedSeries, Followed, Input, Place};
+use crate::plan::{Plan, Remark, Role};
+use crate::state::{Last, SeriesState, State};
+use crate::sums::{Birth, MEMORY_MS, SumId, Sums};
+use crate::unit::UNKNOWN_METRIC;
 use alloy_formats::ByHash;
 use alloy_formats::telemetry::{KnownSamples, Partition, STALE_NAN, SeriesId};
-use alloy_scraping::internal::ScrapeResult;
+use alloy_scraping::internal::{BatchKind, ScrapeResult};
 
 /// The memory of a series that the page does not have.
-const ABSENT_BYTES: usize = 72;
+const ABSENT_BYTES: usize = size_of::<Absent>() + 32;
+/// The time for which stores count a series without samples as active. It keeps its room in a budget as long.
+const ACTIVE_MS: i64 = 1_200_000;
 
 /// The state that the targets of a component share.
 #[derive(Default)]
@@ -29,17 +35,39 @@ pub(crate) struct Target {
     pub(crate) run: u64,
     /// The group whose budget the target uses.
     pub(crate) group: u64,
+    /// The time between two samples of the target's sums.
+    pub(crate) interval_ms: i64,
     /// True until the values of the series are known.
     pub(crate) is_waiting: bool,
+    pub(crate) has_scraped: bool,
     /// True if the budget had no room for some series of the last page.
     pub(crate) has_dropped: bool,
     /// The number of changes of the series that are sent.
     pub(crate) revision: u64,
     /// The oldest comes first.
     groups: Vec<Followed>,
-    /// The series that have left their groups, by their fingerprints, with the time at which they have. A series goes on
-    /// from here in a new group, at once or after a failed scrape.
-    absent: ByHash<(SeriesState, i64)>,
+    /// The series that have left their groups, by their fingerprints. A series goes on from here in a new group, at once or
+    /// after a failed scrape.
+    absent: ByHash<Absent>,
+    /// `None`: the component has no sums.
+    first_values: Option<Box<FirstValues>>,
+}
+
+/// The facts with which a run begins.
+pub(crate) struct Beginning {
+    pub(crate) run: u64,
+    pub(crate) group: u64,
+    pub(crate) interval_ms: i64,
+    pub(crate) first_values: Option<FirstValues>,
+    pub(crate) time_ms: i64,
+}
+
+/// A series that its page does not have.
+struct Absent {
+    state: SeriesState,
+    since_ms: i64,
+    metric: u32,
+    held_sums: Vec<SumId>,
 }
 
 /// The result of a scrape.
@@ -48,41 +76,44 @@ pub(crate) struct Reduced {
     pub(crate) groups: Vec<KnownSamples>,
     /// The number of raw samples for which the budget has no room.
     pub(crate) dropped: usize,
-    pub(crate) unsummed: Vec<(Unsummed, String)>,
+    pub(crate) remarks: Vec<(Remark, String)>,
 }
 
 impl Target {
     /// Begins a run with the state of the last one.
-    pub(crate) fn new(
-        run: u64,
-        group: u64,
-        state: State,
-        now_ms: i64,
-        shared: &mut Shared,
-    ) -> Self {
+    pub(crate) fn new(beginning: Beginning, state: State, shared: &mut Shared) -> Self {
         let series = state.series.values();
-        shared.budgets.of(group).raw += series.clone().filter(|series| series.is_sent).count();
+        shared.budgets.of(beginning.group).raw +=
+            series.clone().filter(|series| series.is_sent).count();
+        let absent = |(fingerprint, state)| {
+            let absent = Absent {
+                state,
+                since_ms: beginning.time_ms,
+                metric: UNKNOWN_METRIC,
+                held_sums: Vec::new(),
+            };
+            (fingerprint, absent)
+        };
         Target {
-            run,
-            group,
+            run: beginning.run,
+            group: beginning.group,
+            interval_ms: beginning.interval_ms,
             is_waiting: series.clone().all(|series| series.last.is_none()),
+            has_scraped: false,
             has_dropped: state.has_dropped,
             revision: 0,
             groups: Vec::new(),
-            absent: state
-                .series
-                .into_iter()
-                .map(|(fingerprint, series)| (fingerprint, (series, now_ms)))
-                .collect(),
+            absent: state.series.into_iter().map(absent).collect(),
+            first_values: beginning.first_values.map(Box::new),
         }
     }
 
     /// Lets the series of the last run's page count for their sums until the first scrape.
     pub(crate) fn inherit(&mut self, plan: Plan, birth: Birth, shared: &mut Shared) {
-        self.attach(SeriesId::new(), plan, birth, shared);
+        self.attach(SeriesId::new(), plan, birth, None, shared);
     }
 
-    /// Takes the groups of a batch. `plans` has those of the groups that are new.
+    /// Takes the groups of a batch. `plans` has those of the groups that are new, or that have to be planned anew.
     pub(crate) fn reduce(
         &mut self,
         samples: &[KnownSamples],
@@ -92,34 +123,34 @@ impl Target {
     ) -> Reduced {
         let mut reduced = Reduced::default();
         let find = |id| samples.iter().find(|group| group.series == id);
-        self.is_waiting = false;
+        let going_on = |id| find(id).filter(|_| plans.iter().all(|(planned, _)| *planned != id));
+        (self.is_waiting, self.has_scraped) = (false, true);
         for index in 0..self.groups.len() {
             let group = &mut self.groups[index];
-            let ended = group.end_series(find(group.id), &mut shared.sums);
+            let ended = group.end_series(going_on(group.id), &mut shared.sums);
             self.keep_absent(ended, result.time_ms, shared);
         }
-        self.groups.retain(|group| find(group.id).is_some());
-        for (id, plan) in plans {
-            self.attach(id, plan, birth, shared);
-        }
+        self.groups.retain(|group| going_on(group.id).is_some());
+        self.attach_all(samples, plans, (result, birth), shared);
         self.review_absent(result, shared);
         let mut withdrawn = self.withdraw_unwanted(shared);
+        shared.budgets.of(self.group).recall(self.run);
         withdrawn.extend(self.withdraw_excess(shared));
-        if !result.has_failed {
-            reduced.dropped = self.admit(result.time_ms, shared);
+        if result.kind != BatchKind::Failure {
+            reduced.dropped = self.admit(result.time_ms, &mut withdrawn, shared);
         }
         // As in the batch, the newest group comes first.
         for group in self.groups.iter_mut().rev() {
             let samples = find(group.id).expect("the others are removed");
             group.add_samples(samples, result.time_ms, &mut shared.sums);
             reduced.groups.push(group.sent_samples(samples));
-            reduced.unsummed.extend_from_slice(&group.unsummed);
+            reduced.remarks.extend_from_slice(&group.remarks);
             let places = withdrawn.iter().filter(|(id, _)| *id == group.id);
-            reduced.groups.extend(markers(
-                samples,
-                places.map(|(_, place)| *place).collect(),
-                result.time_ms,
-            ));
+            let places = places.map(|(_, place)| *place);
+            let places = places.filter(|place| !group.places[*place as usize].is_sent);
+            reduced
+                .groups
+                .extend(markers(samples, places.collect(), result.time_ms));
         }
         reduced.groups.retain(|group| !group.is_empty());
         reduced
@@ -127,16 +158,26 @@ impl Target {
 
     /// Takes the target out of all sums and out of its budget.
     pub(crate) fn end(mut self, shared: &mut Shared) {
-        let mut all: Vec<SeriesState> = self
-            .absent
-            .into_values()
-            .map(|(series, _)| series)
-            .collect();
-        for group in &mut self.groups {
+        for mut group in std::mem::take(&mut self.groups) {
             let ended = group.end_series(None, &mut shared.sums);
-            all.extend(ended.into_iter().map(|(_, series)| series));
+            self.keep_absent(ended, 0, shared);
         }
-        shared.budgets.of(self.group).raw -= all.iter().filter(|series| series.is_sent).count();
+        for absent in self.absent.values_mut() {
+            absent.free_room(self.group, shared);
+        }
+        shared.budgets.of(self.group).recall(self.run);
+    }
+
+    /// Lets the write after a move have the sums of this target.
+    pub(crate) fn note_move(&self, sums: &mut Sums) {
+        for input in self.groups.iter().flat_map(Followed::inputs) {
+            sums.sum(input.sum).has_moved = true;
+        }
+    }
+
+    /// Returns the number of series that have left the page, and keep their room.
+    pub(crate) fn ended_with_room(&self) -> usize {
+        self.absent.values().map(Absent::room).sum()
     }
 
     pub(crate) fn has_series(&self) -> bool {
@@ -149,14 +190,17 @@ impl Target {
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        self.groups.iter().map(Followed::bytes).sum::<usize>() + self.absent.len() * ABSENT_BYTES
+        let of_first_values = self.first_values.as_ref().map_or(0, |all| all.bytes());
+        self.groups.iter().map(Followed::bytes).sum::<usize>()
+            + self.absent.len() * ABSENT_BYTES
+            + of_first_values
     }
 
     /// Returns the state of all series.
     pub(crate) fn series(&self, sums: &Sums) -> ByHash<SeriesState> {
         let absent = self.absent.iter();
         let mut all: ByHash<_> = absent
-            .map(|(fingerprint, (series, _))| (*fingerprint, series.clone()))
+            .map(|(fingerprint, absent)| (*fingerprint, absent.state.clone()))
             .collect();
         for group in &self.groups {
             for (place, fingerprint) in (0..).zip(&group.fingerprints) {
@@ -172,12 +216,15 @@ impl Target {
         self.groups.iter_mut().for_each(Followed::forget_values);
         self.absent
             .values_mut()
-            .for_each(|(series, _)| series.last = None);
+            .for_each(|absent| absent.state.last = None);
+        self.first_values
+            .iter_mut()
+            .for_each(|all| all.note_doubt());
     }
 
     /// Forgets the values of series that have ended, to free memory.
     pub(crate) fn forget_ended(&mut self) {
-        self.absent.retain(|_, (series, _)| series.is_sent);
+        self.forget_absent(|absent| absent.room() == 0);
         self.absent.shrink_to_fit();
     }
 
@@ -190,7 +237,7 @@ impl Target {
             let lacks_sum = group
                 .inputs_at(at)
                 .iter()
-                .any(|input| !sums.is_sent(input.sum));
+                .any(|input| !sums.get(input.sum).is_sent);
             match place.role {
                 Role::Raw => Some(!place.is_sent || lacks_sum),
                 Role::Summed => Some(lacks_sum),
@@ -200,92 +247,146 @@ impl Target {
         (0..).zip(&group.places).map(is_dropped).collect()
     }
 
-    /// Adds a new group, whose series go on from their states.
-    fn attach(&mut self, id: SeriesId, mut plan: Plan, birth: Birth, shared: &mut Shared) {
-        let inputs = self.find_sums(&mut plan, birth, shared);
+    /// Adds the new groups of a batch.
+    fn attach_all(
+        &mut self,
+        samples: &[KnownSamples],
+        plans: Vec<(SeriesId, Plan)>,
+        (result, birth): (ScrapeResult, Birth),
+        shared: &mut Shared,
+    ) {
+        let find = |id| {
+            samples
+                .iter()
+                .find(|group| group.series == id)
+                .expect("it was planned")
+        };
+        let new = Vec::from_iter(plans.iter().map(|(id, plan)| (plan, find(*id))));
+        let first_values = self
+            .first_values
+            .as_ref()
+            .filter(|_| result.kind == BatchKind::Page);
+        let judgement = first_values.map(|all| all.judge(&new, result.time_ms));
+        let metrics = new
+            .iter()
+            .flat_map(|(plan, _)| plan.counted.keys().copied())
+            .collect();
+        for (id, plan) in plans {
+            self.attach(
+                id,
+                plan,
+                birth,
+                judgement.map(|page| (page, find(id))),
+                shared,
+            );
+        }
+        if let (Some(first_values), Some(_)) = (&mut self.first_values, judgement) {
+            let series = self.groups.iter().map(|group| group.places.len()).sum();
+            first_values.note_page(result.time_ms, series, metrics);
+        }
+    }
 
+    /// Adds a new group, whose series go on from their states. Those that are known to be new get the last value zero.
+    fn attach(
+        &mut self,
+        id: SeriesId,
+        mut plan: Plan,
+        birth: Birth,
+        page: Option<(Judgement, &KnownSamples)>,
+        shared: &mut Shared,
+    ) {
+        let inputs = find_sums(&mut plan, birth, shared);
         let mut group = Followed::new(id, plan, inputs);
         for place in 0..group.places.len() as u32 {
             let fingerprint = group.fingerprints[place as usize];
+            let mut unknown = Some((fingerprint, group.units[place as usize].metric));
             if group.places[place as usize].role == Role::Ended {
                 let absent = self.absent.get(&fingerprint);
-                group.set_sent(place, absent.is_some_and(|(series, _)| series.is_sent));
-            } else if let Some((series, _)) = self.absent.remove(&fingerprint) {
-                self.resume(&mut group, place, series, shared);
+                group.set_sent(place, absent.is_some_and(|absent| absent.state.is_sent));
+            } else if let Some(absent) = self.absent.remove(&fingerprint) {
+                self.resume(&mut group, place, absent, shared);
+                unknown = None;
             }
+            if let Some(((judgement, samples), first_values)) = page.zip(self.first_values.as_ref())
+                && let (time_ms, _) = samples.points[place as usize]
+                && group.lacks_last(place)
+                && first_values.counts(judgement, time_ms, unknown)
+            {
+                group.set_last(place, (time_ms, Last::Number(0.0)));
+            }
+        }
+        if shared.budgets.limit.is_none() {
+            group.units = Box::default();
         }
         self.groups.push(group);
         self.revision += 1;
     }
 
-    /// Returns the inputs of a new group. A series whose sum cannot be made is sent as it is.
-    fn find_sums(&self, plan: &mut Plan, birth: Birth, shared: &mut Shared) -> Vec<Input> {
-        let mut found = vec![None; plan.sums.len()];
-        let mut inputs = Vec::with_capacity(plan.inputs.len());
-        for (place, index) in std::mem::take(&mut plan.inputs) {
-            let sum = &plan.sums[index as usize];
-            let find = || {
+    fn resume(&self, group: &mut Followed, place: u32, mut absent: Absent, shared: &mut Shared) {
+        if group.places[place as usize].role != Role::Own {
+            group.set_sent(place, std::mem::take(&mut absent.state.is_sent));
+        }
+        if absent.state.are_sums_sent {
+            for input in group.inputs_at(place) {
                 shared
                     .sums
-                    .find(sum, self.group, birth, shared.sum_bytes_max)
-            };
-            match *found[index as usize].get_or_insert_with(find) {
-                Ok(sum) => {
-                    shared.sums.sum(sum).add_input();
-                    inputs.push(Input { place, sum });
-                }
-                Err(reason) => {
-                    let labels = sum.0.clone();
-                    plan.roles[place as usize] = Role::Raw;
-                    plan.note_unsummed(reason, labels.as_ref());
-                }
+                    .sum(input.sum)
+                    .admit(self.group, &mut shared.budgets);
             }
         }
-        inputs
-    }
-
-    fn resume(&self, group: &mut Followed, place: u32, series: SeriesState, shared: &mut Shared) {
-        if group.places[place as usize].role == Role::Own {
-            shared.budgets.of(self.group).raw -= usize::from(series.is_sent);
-            return;
-        }
-        group.set_sent(place, series.is_sent);
-        if series.are_sums_sent {
-            for input in group.inputs_at(place) {
-                shared.sums.sum(input.sum).admit(&mut shared.budgets);
-            }
-        }
-        if let Some(last) = series.last {
+        absent.free_room(self.group, shared);
+        if let Some(last) = absent.state.last {
             group.set_last(place, last);
         }
     }
 
-    fn keep_absent(&mut self, ended: Vec<(u64, SeriesState)>, now_ms: i64, shared: &mut Shared) {
-        for (fingerprint, series) in ended {
+    fn keep_absent(&mut self, ended: Vec<EndedSeries>, now_ms: i64, shared: &mut Shared) {
+        for series in ended {
             self.revision += 1;
+            let mut absent = Absent {
+                state: series.state,
+                since_ms: now_ms,
+                metric: series.metric,
+                held_sums: series.held_sums,
+            };
             // A page may have a series several times. Its first line counts.
-            match self.absent.entry(fingerprint) {
-                Entry::Occupied(_) => {
-                    shared.budgets.of(self.group).raw -= usize::from(series.is_sent)
-                }
-                Entry::Vacant(_) if series.is_needless() => {}
-                Entry::Vacant(free) => _ = free.insert((series, now_ms)),
+            match self.absent.entry(series.fingerprint) {
+                Entry::Occupied(_) => absent.free_room(self.group, shared),
+                Entry::Vacant(free) => _ = free.insert(absent),
             }
         }
     }
 
-    /// Frees the room of the series that a page does not have, and forgets those that have been absent for long.
+    /// Forgets the values of the series that have been absent for long, and frees their room when stores no longer count them.
     fn review_absent(&mut self, result: ScrapeResult, shared: &mut Shared) {
-        let budget = shared.budgets.of(self.group);
-        self.absent.retain(|_, (series, since_ms)| {
-            let is_recent = result.time_ms - *since_ms < MEMORY_MS;
-            if !result.has_failed || !is_recent {
-                budget.raw -= usize::from(std::mem::take(&mut series.is_sent));
+        let room_ms = match result.kind {
+            BatchKind::Removal => 0,
+            _ if shared.budgets.limit.is_some() => ACTIVE_MS,
+            BatchKind::Failure => MEMORY_MS,
+            BatchKind::Page => 0,
+        };
+        for absent in self.absent.values_mut() {
+            let absent_ms = (result.time_ms - absent.since_ms).max(0);
+            if absent_ms >= room_ms {
+                absent.free_room(self.group, shared);
             }
-            is_recent && !series.is_needless()
-        });
+            if absent_ms >= MEMORY_MS {
+                absent.state.last = None;
+            }
+        }
+        self.forget_absent(|absent| absent.state.is_needless());
         if self.absent.is_empty() {
             self.absent.shrink_to_fit();
+        }
+    }
+
+    /// Removes absent series that hold no room.
+    fn forget_absent(&mut self, is_chosen: impl Fn(&Absent) -> bool) {
+        for (fingerprint, absent) in self.absent.extract_if(|_, absent| is_chosen(absent)) {
+            debug_assert_eq!(absent.room(), 0);
+            if let Some(first_values) = &mut self.first_values {
+                first_values.note_gone(fingerprint);
+            }
         }
     }
 
@@ -304,92 +405,45 @@ impl Target {
         shared.budgets.of(self.group).raw -= withdrawn.len();
         withdrawn
     }
+}
 
-    /// Stops sending the newest series while the group is above its limit, as after that was lowered. Returns the places of
-    /// the raw ones.
-    fn withdraw_excess(&mut self, shared: &mut Shared) -> Vec<(SeriesId, u32)> {
-        let (excess, mut of_sums) = shared.budgets.excess(self.group);
-        let mut withdrawn = Vec::new();
-        for group in self.groups.iter_mut().rev().filter(|_| excess > 0) {
-            for at in group.by_priority.clone().into_iter().rev() {
-                for input in group.inputs_at(at) {
-                    let sum = shared.sums.sum(input.sum);
-                    if of_sums > 0 && sum.is_sent && sum.group == self.group {
-                        sum.withdraw(&mut shared.budgets);
-                        of_sums -= 1;
-                    }
-                }
-                let place = group.places[at as usize];
-                if withdrawn.len() < excess && place.is_sent && place.role == Role::Raw {
-                    group.set_sent(at, false);
-                    withdrawn.push((group.id, at));
-                }
-            }
-            self.revision += 1;
-        }
-        shared.budgets.of(self.group).raw -= withdrawn.len();
-        withdrawn
+impl Absent {
+    /// Returns the most room that the series holds.
+    fn room(&self) -> usize {
+        usize::from(self.state.is_sent) + self.held_sums.len()
     }
 
-    /// Gives the room in the budget to sums, and then to the oldest raw series. Returns the number of raw ones that get none.
-    fn admit(&mut self, now_ms: i64, shared: &mut Shared) -> usize {
-        // The room may belong to series of targets that have just left, or have not arrived yet.
-        let waits = self.has_dropped
-            && shared.budgets.limit.is_some()
-            && now_ms < shared.budgets.of(self.group).settles_ms;
-        let lacks_sums = self.admit_sums(waits, shared);
-        let room = if waits {
-            0
-        } else {
-            shared.budgets.room(self.group)
-        };
-        let (mut admitted, mut dropped) = (0, 0);
-        for group in &mut self.groups {
-            for rank in 0..group.places.len() {
-                let at = group.by_priority.get(rank).copied().unwrap_or(rank as u32);
-                let place = group.places[at as usize];
-                if place.is_sent || place.role != Role::Raw {
-                    continue;
-                }
-                if admitted < room {
-                    group.set_sent(at, true);
-                    admitted += 1;
-                } else {
-                    dropped += 1;
-                }
-            }
+    fn free_room(&mut self, group: u64, shared: &mut Shared) {
+        if std::mem::take(&mut self.state.is_sent) {
+            shared.budgets.of(group).raw -= 1;
         }
-        shared.budgets.of(self.group).raw += admitted;
-        self.revision += admitted as u64;
-        self.has_dropped = dropped > 0 || lacks_sums;
-        dropped
+        self.state.are_sums_sent = false;
+        for id in std::mem::take(&mut self.held_sums) {
+            shared.sums.sum(id).release(&mut shared.budgets);
+        }
     }
+}
 
-    /// Returns true if a sum gets no room.
-    fn admit_sums(&mut self, waits: bool, shared: &mut Shared) -> bool {
-        let mut lacks_room = false;
-        for group in &self.groups {
-            if group
-                .inputs()
-                .iter()
-                .all(|input| shared.sums.is_sent(input.sum))
-            {
-                continue;
+/// Returns the inputs of a new group. A series whose sum cannot be made is sent as it is.
+fn find_sums(plan: &mut Plan, birth: Birth, shared: &mut Shared) -> Vec<Input> {
+    let mut found = vec![None; plan.sums.len()];
+    let mut inputs = Vec::with_capacity(plan.inputs.len());
+    for (place, index) in std::mem::take(&mut plan.inputs) {
+        let sum = &plan.sums[index as usize];
+        let find = || shared.sums.find(sum, birth, shared.sum_bytes_max);
+        match *found[index as usize].get_or_insert_with(find) {
+            Ok(sum) => {
+                shared.sums.sum(sum).add_input();
+                inputs.push(Input { place, sum });
             }
-            for rank in 0..group.places.len() {
-                let at = group.by_priority.get(rank).copied().unwrap_or(rank as u32);
-                for input in group.inputs_at(at) {
-                    let sum = shared.sums.sum(input.sum);
-                    if !sum.is_sent && !waits && shared.budgets.room(sum.group) > 0 {
-                        sum.admit(&mut shared.budgets);
-                        self.revision += 1;
-                    }
-                    lacks_room |= !sum.is_sent;
-                }
+            Err(reason) => {
+                let labels = sum.labels.clone();
+                plan.roles[place as usize] = Role::Raw;
+                plan.note(Remark::Unsummed(reason), labels.as_ref());
             }
         }
-        lacks_room
     }
+    inputs
 }
 
 /// Returns staleness markers for some series of a group, as a group of their own.

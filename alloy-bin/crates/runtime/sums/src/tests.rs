@@ -1,9 +1,12 @@
 //! Members with targets whose pages are given. The pages pass the real parser, and the tests call the writes.
 
 mod budgets;
+mod first_values;
 mod formats;
+mod labels;
 mod model;
 mod sums;
+mod types;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,22 +18,25 @@ use crate::plan::is_marker;
 use crate::reducer::Rules;
 use crate::reduction::rules;
 use crate::state_file::States;
+use crate::sums::Due;
 use alloy_component::{Account, Target};
 use alloy_config::syntax::{self, Sources};
 use alloy_config::{Body, Decode, Scope, decode_block};
 use alloy_formats::telemetry::SampleBatch;
+use alloy_ownership::Sharing;
 use alloy_scraping::internal::{Arrival, GivenTarget};
 use alloy_scraping::scraper::Options;
 use alloy_scraping::{Spec, now_ms};
 
 const SUM: &str = r#"aggregate { match = "{}"; without = ["instance", "pod"] }"#;
 
-struct Block(Options, Arguments);
+struct Block(Options, Arguments, alloy_relabel::Rules);
 
 impl Decode for Block {
     fn decode(body: &mut Body<'_>) -> Self {
         let options = Options::decode(body);
-        Block(options, Arguments::read(body, Duration::from_secs(60)).1)
+        let (_, arguments) = Arguments::read(body, Duration::from_secs(60));
+        Block(options, arguments, alloy_relabel::Rules::read(body, "rule"))
     }
 }
 
@@ -56,6 +62,8 @@ struct Member {
     time_ms: i64,
     /// The values of each series apart from `scrape_*`. `None` is a staleness marker.
     sent: BTreeMap<String, Vec<(i64, Option<f64>)>>,
+    /// The time of the last sample for each fingerprint.
+    newest_ms: BTreeMap<u64, i64>,
 }
 
 impl Member {
@@ -64,14 +72,18 @@ impl Member {
     }
 
     fn with_states(name: &str, config: &str, saved: States) -> Self {
-        let Block(options, arguments) = decode(config).unwrap();
+        let Block(options, arguments, _) = decode(config).unwrap();
         Member {
             options,
-            rules: rules(Arc::new(Engine::new(name.to_owned(), saved)), &arguments),
+            rules: rules(
+                Arc::new(Engine::new(name.to_owned(), Sharing::Clustered, saved)),
+                &arguments,
+            ),
             targets: BTreeMap::new(),
             account: Account::default(),
             time_ms: now_ms(),
             sent: BTreeMap::new(),
+            newest_ms: BTreeMap::new(),
         }
     }
 
@@ -124,12 +136,16 @@ impl Member {
     }
 
     fn write(&mut self) {
+        self.write_for(Due::All);
+    }
+
+    fn write_for(&mut self, due: Due) -> Vec<SampleBatch> {
         self.time_ms += 10;
-        for written in self.rules.engine.write(self.time_ms) {
-            for batch in [written.zeros, written.values, written.markers].concat() {
-                self.note(&batch);
-            }
-        }
+        let written = self.rules.engine.write(due, self.time_ms).into_iter();
+        let sorts = written.flat_map(|one| [one.zeros, one.values, one.markers]);
+        let batches = Vec::from_iter(sorts.flat_map(|sort| sort.into_batches()));
+        batches.iter().for_each(|batch| self.note(batch));
+        batches
     }
 
     fn note(&mut self, batch: &SampleBatch) {
@@ -139,13 +155,10 @@ impl Member {
                 .entry(short(&sample.labels.to_string()))
                 .or_default();
             let value = Some(sample.value).filter(|value| !is_marker(*value));
-            assert!(
-                samples
-                    .last()
-                    .is_none_or(|(last_ms, _)| *last_ms < sample.timestamp_ms),
-                "{}",
-                sample.labels
-            );
+            let last_ms = self
+                .newest_ms
+                .insert(sample.labels.fingerprint(), sample.timestamp_ms);
+            assert!(last_ms < Some(sample.timestamp_ms), "{}", sample.labels);
             samples.push((sample.timestamp_ms, value));
         }
     }

@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use alloy_component::internal::SeriesPath;
 use alloy_config::internal::{at_least, default_for_zero};
 use alloy_config::{Body, Decode};
 use alloy_delivery::{self, EndpointBlock, WalSettings};
 use alloy_formats::Sends;
+use alloy_formats::telemetry::Labels;
 use alloy_http::{AwsOptions, HttpClientOptions};
 use alloy_relabel::Rules;
 
@@ -63,6 +65,15 @@ pub(super) struct Queue {
 }
 
 impl Arguments {
+    /// Returns the way of a series through each endpoint's rules.
+    pub(super) fn paths(&self) -> Vec<SeriesPath> {
+        let external = Labels::new(&self.external_labels);
+        let path = |one: &EndpointArguments| {
+            SeriesPath::new(&one.rules, external.clone(), one.tenant_label.clone())
+        };
+        self.endpoints.iter().map(path).collect()
+    }
+
     /// Describes the endpoints, and the labels that series get here. Headers can select a tenant.
     pub(super) fn destination(&self) -> String {
         let mut text = format!("{:?}", self.external_labels);

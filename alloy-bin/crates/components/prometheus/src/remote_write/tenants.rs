@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
-use alloy_component::Reason;
+use alloy_component::{Condition, Fault, Reason};
 use alloy_delivery::Piece;
 use alloy_formats::telemetry::{
     ByGroup, KnownSamples, Labels, LabelsRef, Lanes, Partition, SampleBatch, is_shared_lane,
@@ -17,6 +17,13 @@ pub(super) const INVALID_TENANT: Reason = Reason::lost(
     "Correct the label that `tenant_label` names: a tenant has at most 150 bytes, no control characters, and no blanks around it.",
 );
 
+/// `alloy doctor` lists this only if all members have it, because the others may have all targets with the label.
+const NO_TENANTS: Fault = Fault::notice(
+    "Label without series",
+    "no series has had the label that `tenant_label` names, so all go to the endpoint's own tenant",
+    "Correct the name, or keep the label in the rules that come before.",
+);
+
 /// The name of a tenant. `None` is the endpoint's own.
 pub(super) type Tenant = Option<Arc<str>>;
 
@@ -25,6 +32,8 @@ pub(super) struct Tenants {
     label: Arc<str>,
     /// The tenants in the groups of each source.
     known: Mutex<Lanes<ByGroup<Division>>>,
+    /// The notice that no series has the label. `None`: one has had it.
+    unused: Mutex<Option<Condition>>,
 }
 
 /// The parts of a group, each with its tenant.
@@ -38,6 +47,7 @@ impl Tenants {
         Tenants {
             label: label.into(),
             known: Mutex::default(),
+            unused: Mutex::new(Some(Condition::default())),
         }
     }
 
@@ -56,6 +66,7 @@ impl Tenants {
                 exemplars.clone(),
             );
         }
+        self.note_use(&batches);
         for (tenant, own) in &mut batches {
             let name = Labels::new(tenant.as_deref().map(|name| ("tenant", name)));
             let salt = tenant.as_ref().map_or(0, |_| name.as_ref().fingerprint());
@@ -68,6 +79,14 @@ impl Tenants {
             own.set_source(batch.source() ^ salt);
         }
         batches
+    }
+
+    fn note_use(&self, batches: &BTreeMap<Tenant, SampleBatch>) {
+        let mut unused = self.unused.lock().unwrap_or_else(PoisonError::into_inner);
+        unused.take_if(|_| batches.keys().any(Option::is_some));
+        if let Some(notice) = unused.as_ref().filter(|_| !batches.is_empty()) {
+            notice.raise(&NO_TENANTS, &self.label);
+        }
     }
 
     /// Divides groups of series. Only the labels of new groups are read.

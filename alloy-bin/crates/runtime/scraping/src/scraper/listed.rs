@@ -2,6 +2,7 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::Way;
 use super::job::Job;
@@ -30,6 +31,7 @@ pub(super) struct Entry {
     pub(super) lane: u64,
     /// Targets with the same identity have the same URL, labels and settings.
     pub(super) identity: u64,
+    pub(super) interval_ms: u32,
 }
 
 /// A target with all that the table and the cluster need to know about it.
@@ -87,6 +89,7 @@ impl Listed {
             Listed::Planned(planned) => self.described(
                 &planned.spec,
                 Arc::as_ptr(&planned.way),
+                planned.way.settings.interval,
                 planned.zone.clone(),
             ),
         }
@@ -94,21 +97,42 @@ impl Listed {
 
     /// Does the same as [`Listed::describe`] for a target that has just been prepared.
     pub(super) fn describe_as(self, prepared: Prepared) -> Described {
+        let Prepared {
+            spec,
+            pace,
+            zone,
+            affinity,
+            ..
+        } = prepared;
         Described {
-            affinity: prepared.affinity,
-            ..self.described(&prepared.spec, prepared.pace, prepared.zone)
+            affinity,
+            ..self.described(&spec, pace, pace.interval, zone)
         }
     }
 
-    fn described(self, spec: &Spec, settings: impl Hash, zone: Option<Arc<str>>) -> Described {
+    fn described(
+        self,
+        spec: &Spec,
+        settings: impl Hash,
+        interval: Duration,
+        zone: Option<Arc<str>>,
+    ) -> Described {
         let mut identity = DefaultHasher::new();
         (spec.url.as_ref().ok(), spec.labels.packed()).hash(&mut identity);
-        // Two jobs of an operator may scrape one page with different rules.
-        (self.job_name(), settings).hash(&mut identity);
+        let digest = match &self {
+            Listed::Discovered(_, job) => job.preparation.digest,
+            Listed::Planned(_) => None,
+        };
+        match digest {
+            Some(digest) => digest.hash(&mut identity),
+            // Two jobs of an operator may scrape one page with different rules.
+            None => (self.job_name(), settings).hash(&mut identity),
+        }
         let entry = Entry {
             listed: self,
             lane: spec.labels.lane(),
             identity: identity.finish(),
+            interval_ms: interval.as_millis().try_into().unwrap_or(u32::MAX),
         };
         Described {
             key: spec.key,

@@ -31,6 +31,7 @@ pub struct Preparation {
     zone_labels: ZoneLabels,
     pub(super) grouping: Grouping,
     rules: Vec<Rules>,
+    pub(super) digest: Option<u64>,
 }
 
 /// A target that can be scraped.
@@ -63,6 +64,7 @@ impl Preparation {
             zone_labels: zone_labels.clone(),
             grouping: Grouping::default(),
             rules: Vec::new(),
+            digest: None,
         }
     }
 
@@ -70,6 +72,12 @@ impl Preparation {
     #[must_use]
     pub fn with_rules(self, rules: Vec<Rules>) -> Self {
         Preparation { rules, ..self }
+    }
+
+    /// Sets a digest of all settings but the URL and the pace. Of the jobs with the same digest, only one scrapes a page.
+    #[must_use]
+    pub fn with_digest(self, digest: Option<u64>) -> Self {
+        Preparation { digest, ..self }
     }
 
     /// Returns the digest of the labels that give targets their zones and groups.

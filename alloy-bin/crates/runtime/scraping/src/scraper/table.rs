@@ -5,7 +5,7 @@
 //! | the targets have | the one that counts |
 //! | --- | --- |
 //! | the same key in different jobs | that of the job whose name comes first |
-//! | different keys and the same identity, as when one spells out a default | that with the lowest key. IMPORTANT: earlier versions choose it, too |
+//! | different keys and the same identity, as when one spells out a default | that with the shortest interval, and then the lowest key. IMPORTANT: earlier versions choose it, too |
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -38,6 +38,8 @@ pub(super) struct Effect {
     pub(super) removed: Vec<(u64, Option<u64>)>,
     /// The keys that may have changed, each with true if it counted before.
     pub(super) touched: HashMap<u64, bool>,
+    /// The targets whose keys no longer count.
+    pub(super) ended: HashMap<u64, Listed>,
 }
 
 #[derive(Default)]
@@ -45,8 +47,8 @@ pub(super) struct Table {
     entries: BTreeMap<u64, Entry>,
     /// The targets of further jobs with the key of an entry.
     shadowed: HashMap<u64, Vec<Entry>>,
-    /// The identity and the key of each entry.
-    identities: BTreeSet<(u64, u64)>,
+    /// The identity, the interval and the key of each entry.
+    identities: BTreeSet<(u64, u32, u64)>,
     has_had_affinities: bool,
 }
 
@@ -68,6 +70,15 @@ impl Table {
 
     pub(super) fn lanes(&self) -> HashSet<u64> {
         self.entries.values().map(|entry| entry.lane).collect()
+    }
+
+    /// Returns the targets that count, and have the same labels as another one.
+    pub(super) fn with_shared_lanes(&self) -> Vec<Listed> {
+        let mut entries = Vec::from_iter(self.keys().filter_map(|key| self.entry(key)));
+        entries.sort_by_key(|entry| entry.lane);
+        let lanes = entries.chunk_by(|one, other| one.lane == other.lane);
+        let shared = lanes.filter(|entries| entries.len() > 1).flatten();
+        shared.map(|entry| entry.listed.clone()).collect()
     }
 
     pub(super) fn apply(&mut self, changes: TargetChanges) -> Effect {
@@ -98,6 +109,7 @@ impl Table {
                     .extend(self.has_had_affinities.then_some((*key, None)));
                 continue;
             };
+            effect.ended.remove(key);
             let (name, zone, affinity) = descriptions
                 .remove(&(*key, entry.identity))
                 .unwrap_or_else(|| {
@@ -110,7 +122,8 @@ impl Table {
                 .extend(self.has_had_affinities.then_some((*key, affinity)));
         }
         for key in changes.reconfigured {
-            self.touch(key, &mut effect);
+            let counts = self.contains(key);
+            effect.touched.entry(key).or_insert(counts);
         }
         if effect.touched.len() > self.entries.len() / 2 {
             // A tree that has grown by insertions is a third empty, and a collected one is full.
@@ -130,9 +143,10 @@ impl Table {
     ) {
         self.touch(key, effect);
         let mut candidates = self.shadowed.remove(&key).unwrap_or_default();
-        if let Some(identity) = self.entries.get(&key).map(|old| old.identity) {
-            self.touch_lowest(identity, effect);
-            self.identities.remove(&(identity, key));
+        if let Some(old) = self.entries.get(&key) {
+            let place = (old.identity, old.interval_ms, key);
+            self.touch_lowest(old.identity, effect);
+            self.identities.remove(&place);
             candidates.extend(self.entries.remove(&key));
         }
         candidates.retain(|entry| entry.listed.job_name() != job_name);
@@ -140,7 +154,8 @@ impl Table {
         candidates.sort_by(|one, other| other.listed.job_name().cmp(&one.listed.job_name()));
         if let Some(first) = candidates.pop() {
             self.touch_lowest(first.identity, effect);
-            self.identities.insert((first.identity, key));
+            self.identities
+                .insert((first.identity, first.interval_ms, key));
             self.entries.insert(key, first);
         }
         if !candidates.is_empty() {
@@ -156,15 +171,19 @@ impl Table {
     }
 
     fn touch(&self, key: u64, effect: &mut Effect) {
-        effect
-            .touched
-            .entry(key)
-            .or_insert_with(|| self.contains(key));
+        effect.touched.entry(key).or_insert_with(|| {
+            let counting = self.entry(key).map(|entry| (key, entry.listed.clone()));
+            let counts = counting.is_some();
+            effect.ended.extend(counting);
+            counts
+        });
     }
 
     fn keys_of(&self, identity: u64) -> impl Iterator<Item = u64> {
-        let range = self.identities.range((identity, 0)..=(identity, u64::MAX));
-        range.map(|(_, key)| *key)
+        let range = self
+            .identities
+            .range((identity, 0, 0)..=(identity, u32::MAX, u64::MAX));
+        range.map(|(.., key)| *key)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Applies changes of targets and arguments to a [`Scraper`], and tells the cluster about its keys.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
@@ -45,6 +45,10 @@ impl Default for Current {
 impl Current {
     pub(super) fn listed(&self, key: u64) -> Option<Listed> {
         Some(self.table.entry(key)?.listed.clone())
+    }
+
+    pub(super) fn has_sums(&self) -> bool {
+        self.reducer.as_ref().is_some_and(|one| one.has_sums())
     }
 }
 
@@ -106,6 +110,7 @@ impl Scraper {
             affinities,
             removed,
             touched,
+            mut ended,
         } = current.table.apply(changes);
         let mut added = Vec::new();
         for (key, was_listed) in &touched {
@@ -123,6 +128,10 @@ impl Scraper {
                     .filter_map(|key| Some(current.table.entry(*key)?.lane)),
             );
         }
+        ended.retain(|_, _| current.has_sums());
+        // The URLs are noted under the lock, because a new target with one of them can start at once.
+        let urls = ended.values().map(|listed| listed.spec().name.clone());
+        self.unlisted().note_urls(urls.collect(), crate::now_ms());
         drop(current);
         self.additions().note(added.into_iter(), crate::now_ms());
         if let Some(copies) = &self.copies {
@@ -156,6 +165,21 @@ impl Scraper {
             touched.entry(key).or_insert_with(|| table.contains(key));
         }
         self.replanned.notify_one();
+    }
+
+    /// Returns the number of pages that several jobs scrape with the same labels, and a description of one.
+    #[doc(hidden)]
+    pub fn repeated_pages(&self) -> Option<(usize, String)> {
+        let candidates = self.current().table.with_shared_lanes();
+        let mut jobs = BTreeMap::<_, Vec<&str>>::new();
+        for listed in &candidates {
+            let spec = listed.spec();
+            let page = (spec.name.clone(), spec.labels.lane());
+            jobs.entry(page).or_default().extend(listed.job_name());
+        }
+        jobs.retain(|_, jobs| jobs.len() > 1);
+        let ((url, _), names) = jobs.first_key_value()?;
+        Some((jobs.len(), format!("{url} by {}", names.join(" and "))))
     }
 
     /// Returns a target as its job has got it.

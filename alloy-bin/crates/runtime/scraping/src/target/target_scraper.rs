@@ -10,7 +10,7 @@ use crate::fetch::{Fetched, Fetcher, in_time};
 use crate::known_series::KnownSeries;
 use crate::metrics::ScrapeMetrics;
 use crate::page::{Counts, Found, Reading};
-use crate::reducer::{Arrival, Reducer, ScrapeResult, Start, TargetReducer};
+use crate::reducer::{Arrival, BatchKind, Reducer, ScrapeResult, Start, TargetReducer};
 use crate::schedule::now_ms;
 use crate::settings::Settings;
 use crate::shared_target::SharedTarget;
@@ -106,6 +106,7 @@ impl TargetScraper {
         self.reducer = Some(reducer.start(Start {
             key: self.spec.key,
             labels: &self.spec.labels,
+            interval: self.settings.interval,
             own: self.own_fingerprints(),
             keeps_metadata: self.settings.policy.metadata,
             series,
@@ -226,7 +227,10 @@ impl TargetScraper {
         [duration_s, up, body_bytes]: [f64; 3],
     ) -> (SampleBatch, usize) {
         let reading = reading(&self.spec, &self.settings, time_ms);
-        let has_failed = page.is_none();
+        let kind = match page {
+            Some(_) => BatchKind::Page,
+            None => BatchKind::Failure,
+        };
         let followed = self.series.follow(page, reading);
         let samples = followed.samples;
         // The order is that of `Settings::own_series`.
@@ -241,23 +245,16 @@ impl TargetScraper {
             self.settings.limits.timeout.as_secs_f64(),
         ];
         let batch = followed.into_batch(&own, reading);
-        (
-            self.finish(
-                batch,
-                ScrapeResult {
-                    time_ms,
-                    has_failed,
-                },
-            ),
-            samples,
-        )
+        (self.finish(batch, ScrapeResult { time_ms, kind }), samples)
     }
 
     /// Passes a batch through the reducer, and gives it the target's lane.
     fn finish(&mut self, mut batch: SampleBatch, result: ScrapeResult) -> SampleBatch {
         if let Some(reducer) = &mut self.reducer {
             batch = reducer.reduce(&batch, result);
-            if result.has_failed && self.shared.as_deref().is_some_and(SharedTarget::is_cut_off) {
+            if result.kind == BatchKind::Failure
+                && self.shared.as_deref().is_some_and(SharedTarget::is_cut_off)
+            {
                 reducer.forget_values();
             }
         }
@@ -285,7 +282,7 @@ impl TargetScraper {
             batch,
             ScrapeResult {
                 time_ms: at_ms,
-                has_failed: false,
+                kind: BatchKind::Removal,
             },
         )
     }

@@ -24,35 +24,201 @@ fn sent(member: &mut Member, pod: &'static str, paths: &str) -> String {
         .collect()
 }
 
+/// Returns a page with five series of `ok`, and the series of `id` in this range.
+fn with_ids(ids: std::ops::Range<u32>) -> String {
+    let ok = (0..5).map(|code| format!("ok{{code=\"{code}\"}} 1\n"));
+    let ids = ids.map(|id| format!("id{{n=\"{id}\"}} 1\n"));
+    "# TYPE ok gauge\n# TYPE id gauge\n".to_owned() + &String::from_iter(ok.chain(ids))
+}
+
+/// Returns the number of series that begin with this text, and have had a value.
+fn billed(member: &Member, start: &str) -> usize {
+    let has_value = |series: &&String| {
+        member
+            .values(series)
+            .chars()
+            .any(|one| one.is_ascii_digit())
+    };
+    member
+        .sent
+        .keys()
+        .filter(|series| series.starts_with(start))
+        .filter(has_value)
+        .count()
+}
+
+/// Returns the number of series that begin with this text, and have no marker at their end.
+fn live(member: &Member, start: &str) -> usize {
+    let series = member
+        .sent
+        .iter()
+        .filter(|(series, _)| series.starts_with(start));
+    series
+        .filter(|(_, samples)| samples.last().unwrap().1.is_some())
+        .count()
+}
+
+/// Returns the arguments for a limit on raw series, and on sums that keep all labels.
+fn raw_and_summed(limit: usize) -> [String; 2] {
+    [
+        config(limit),
+        format!(
+            r#"{}; aggregate {{ match = "{{}}"; without = [] }}"#,
+            config(limit)
+        ),
+    ]
+}
+
 #[test]
-fn known_series_keep_arriving_and_new_ones_get_the_room_of_those_that_end() {
-    let mut a = Member::new("a", &config(4));
+fn known_series_keep_arriving_and_new_ones_get_the_room_of_removed_targets() {
+    let mut a = Member::new("a", &config(5));
     assert_eq!(sent(&mut a, "1", "xy"), "xy");
-    assert_eq!(sent(&mut a, "2", "x"), "x");
-    assert_eq!(sent(&mut a, "1", "abcxy"), "axy");
-    assert_eq!(sent(&mut a, "3", "x"), "");
+    assert_eq!(sent(&mut a, "2", "xy"), "xy");
+    assert_eq!(sent(&mut a, "1", "abxy"), "axy");
+    assert_eq!(sent(&mut a, "3", "xyz"), "");
     assert_eq!(a.values("up/3"), "1");
     // A failed scrape frees nothing.
-    a.scrape("1", DOWN);
-    assert_eq!(sent(&mut a, "3", "x"), "");
-    assert_eq!(sent(&mut a, "1", "cbayx"), "axy");
+    a.scrape("2", DOWN);
+    assert_eq!(sent(&mut a, "3", "xyz"), "");
+    assert_eq!(sent(&mut a, "2", "yx"), "xy");
     a.remove("2");
-    assert_eq!(sent(&mut a, "3", "x"), "x");
-    assert_eq!(sent(&mut a, "1", "cbax"), "acx");
+    assert_eq!(sent(&mut a, "3", "xy"), "xy");
     a.remove("1");
     assert!(
         !a.sent.contains_key("r/0/b/1"),
         "a dropped series got a marker"
     );
-    assert_eq!(a.values("r/0/y/1"), "1 1 x 1 x");
+    assert_eq!(a.values("r/0/y/2"), "1 x 1 x");
     assert_eq!(a.account.count(&crate::problems::OVER_LIMIT), 7);
     assert_eq!(a.problems(), "");
-    sent(&mut a, "3", "xabcd");
+    sent(&mut a, "3", "xyabcd");
     let problems = a.problems();
     assert!(
-        problems.contains(r#"{job="j"}: the metric r grows by the label path, which has 5 values"#),
+        problems.contains(r#"{job="j"}: the metric r grows by the label path, which has 4 values"#),
         "{problems}"
     );
+}
+
+#[test]
+fn a_series_that_leaves_a_living_target_keeps_its_room_for_twenty_minutes() {
+    for (config, at_a_time) in raw_and_summed(25)
+        .iter()
+        .flat_map(|one| [(one, 1), (one, 20)])
+    {
+        let mut a = Member::new("a", config);
+        for step in 0..60 {
+            a.scrape("1", &with_ids(step * at_a_time..(step + 1) * at_a_time));
+            a.write();
+            a.time_ms += 30_000;
+            if step == 39 {
+                assert_eq!((billed(&a, "id/"), live(&a, "ok/")), (20, 5), "{config}");
+                assert!(a.problems().contains("the metric id g"), "{}", a.problems());
+            }
+        }
+        assert!((35..=40).contains(&billed(&a, "id/")), "{config}");
+    }
+}
+
+#[test]
+fn an_exploding_pod_takes_no_room_from_new_pods_nor_from_small_metrics() {
+    let names = |step: u32| {
+        String::from_iter((0..10 * step).map(|n| format!("# TYPE id{n} gauge\nid{n} 1\n")))
+    };
+    let explosions: [&dyn Fn(u32) -> String; 3] = [
+        &|step| with_ids(0..10 * step),
+        &|step| with_ids(30 * step..30 * step + 30),
+        &|step| with_ids(0..0) + &names(step),
+    ];
+    for (config, explosion) in raw_and_summed(40)
+        .iter()
+        .flat_map(|config| explosions.map(|one| (config, one)))
+    {
+        let mut a = Member::new("a", config);
+        let rounds: [&[&'static str]; 4] = [&["1", "2"], &["2"], &["2", "3"], &["2", "3", "4"]];
+        for step in 0..16 {
+            if step == 4 {
+                a.remove("1");
+            }
+            a.scrape("bad", &explosion(step));
+            for pod in rounds[step as usize / 4] {
+                a.scrape(
+                    pod,
+                    &(with_ids(0..0)
+                        + if step >= 14 {
+                            "ok{code=\"500\"} 1\n"
+                        } else {
+                            ""
+                        }),
+                );
+            }
+            a.write();
+        }
+        a.scrape("bad", &explosion(15));
+        a.write();
+        let of = |pod| {
+            (0..5)
+                .chain([500])
+                .map(|code| live(&a, &format!("ok/{code}/{pod}")))
+                .sum::<usize>()
+        };
+        assert_eq!(
+            ["2", "3", "4"].map(of),
+            [6; 3],
+            "{config}: {}",
+            explosion(1)
+        );
+        assert!(live(&a, "ok/") + live(&a, "id") <= 40 && billed(&a, "id") <= 35);
+    }
+}
+
+#[test]
+fn a_small_metric_takes_room_from_a_large_one_only_if_that_is_incomplete() {
+    for (ids, expected) in [(30, (6, 19)), (20, (5, 20))] {
+        for config in raw_and_summed(25) {
+            let mut a = Member::new("a", &config);
+            for more in ["", "ok{code=\"500\"} 1\n", "ok{code=\"500\"} 1\n"] {
+                a.scrape("1", &(with_ids(0..ids) + more));
+                a.write();
+            }
+            assert_eq!((live(&a, "ok/"), live(&a, "id/")), expected, "{config}");
+        }
+    }
+}
+
+#[test]
+fn a_histogram_arrives_whole_or_not_at_all() {
+    let page = |bounds: &[&str]| {
+        let one = |n| {
+            let buckets = bounds
+                .iter()
+                .map(|le| format!("h_bucket{{a=\"{n}\",le=\"{le}\"}} 1\n"));
+            String::from_iter(buckets) + &format!("h_sum{{a=\"{n}\"}} 1\nh_count{{a=\"{n}\"}} 1\n")
+        };
+        "# TYPE h histogram\n".to_owned() + &String::from_iter((0..4).map(one))
+    };
+    let sizes = |a: &Member| {
+        let size = |n| {
+            ["bucket", "sum", "count"]
+                .map(|end| live(a, &format!("h_{end}/{n}/")))
+                .iter()
+                .sum()
+        };
+        Vec::<usize>::from_iter((0..4).map(size))
+    };
+    for (config, lower) in raw_and_summed(14).into_iter().zip(raw_and_summed(7)) {
+        let mut a = Member::new("a", &config);
+        a.scrape("1", &page(&["1", "+Inf"]));
+        a.write();
+        assert_eq!(sizes(&a), [4, 4, 4, 0]);
+        a.reload(&lower);
+        a.scrape("1", &page(&["1", "+Inf"]));
+        a.write();
+        assert_eq!(sizes(&a), [4, 0, 0, 0]);
+    }
+    let mut a = Member::new("a", &config(13));
+    a.scrape("1", &page(&["1", "+Inf"]));
+    a.scrape("1", &page(&["1", "2", "+Inf"]));
+    assert_eq!(sizes(&a), [5, 5, 0, 0]);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The values of sums as targets come, fail, move and go.
 
 use super::*;
-use alloy_scraping::internal::StateDetail;
+use alloy_scraping::internal::{Reducer as _, StateDetail};
 use alloy_system::internal::StatePool;
 
 #[test]
@@ -83,6 +83,65 @@ fn a_move_loses_no_increase_and_no_gauge() {
     assert_eq!([a.values("c/a"), b.values("c/b")], ["0 2 x", "0 3"]);
     assert_eq!([a.values("g/a"), b.values("g/b")], ["5 x", "6 x"]);
     assert!(!b.sent.contains_key("g/1"), "a raw series got a marker");
+}
+
+#[test]
+fn a_move_writes_only_the_gauges_of_its_targets_and_the_counters_that_end() {
+    let config = r#"aggregate { match = "{}"; by = ["service"] }"#;
+    let page = |service, value| {
+        format!(
+            "# TYPE c counter\nc{{service=\"{service}\"}} {value}\n# TYPE g gauge\ng{{service=\"{service}\"}} 1\n"
+        )
+    };
+    let (mut a, mut b) = (Member::new("a", config), Member::new("b", config));
+    for value in [1, 2] {
+        for (pod, service) in [
+            ("1", "stays"),
+            ("2", "goes"),
+            ("3", "split"),
+            ("4", "split"),
+        ] {
+            a.scrape(pod, &page(service, value));
+        }
+        a.write();
+    }
+    a.scrape("2", &page("goes", 5));
+    a.give("2", &mut b);
+    a.give("3", &mut b);
+    for member in [&mut a, &mut b] {
+        member.write_for(Due::Moved);
+        member.write_for(Due::Moved);
+    }
+    let of = |member: &Member, series: &str, part| {
+        ["stays", "goes", "split"]
+            .map(|service| member.values(&format!("{series}/{service}/{part}")))
+    };
+    assert_eq!(of(&a, "c", "a"), ["0 1", "0 1 4 x", "0 2"]);
+    assert_eq!(of(&a, "g", "a"), ["1 1", "1 1 x", "2 2 1"]);
+    assert_eq!(of(&b, "c", "b"), ["", "", ""]);
+    assert_eq!(of(&b, "g", "b"), ["", "1", "1"]);
+}
+
+#[test]
+fn a_sum_comes_as_often_as_its_most_frequent_target_unless_the_interval_is_set() {
+    for (setting, expected) in [
+        ("", ["1 1", "1", "2 2"]),
+        (r#"aggregate_interval = "5s""#, ["1 1", "1 1", "2 2"]),
+    ] {
+        let mut a = Member::new("a", &format!("{SUM}; {setting}"));
+        for (pod, name, seconds) in [("1", "often", 5), ("2", "rare", 60)] {
+            a.options.settings.interval = Duration::from_secs(seconds);
+            a.scrape(pod, &format!("# TYPE {name} gauge\n{name} 1\n{}", gauge(1)));
+        }
+        let intervals_ms = a.rules.engine.lock().intervals_ms.clone();
+        for interval_ms in intervals_ms.into_iter().chain([5000]) {
+            a.write_for(Due::Interval(interval_ms));
+        }
+        assert_eq!(
+            ["often/a", "rare/a", "g/a"].map(|series| a.values(series)),
+            expected
+        );
+    }
 }
 
 #[test]
@@ -220,6 +279,29 @@ fn series_whose_sum_cannot_be_made_are_sent_as_they_are() {
 }
 
 #[test]
+fn a_plan_has_no_more_new_sums_than_fit_into_the_memory() {
+    let rule = |n| {
+        format!(r#"aggregate {{ match = "c"; without = ["pod", "instance"]; suffix = ":s{n}" }}"#)
+    };
+    let a = Member::new("a", &Vec::from_iter((0..100).map(rule)).join("; "));
+    a.rules.engine.lock().use_pool(&StatePool::new(100_000));
+    let lines: String = (0..100).map(|n| format!("c{{n=\"{n}\"}} 1\n")).collect();
+    let spec = Spec::new(
+        &Target::from_pairs([("__address__", "1")]),
+        &a.options.common("j", &[]),
+    );
+    let mut settings = a.options.settings.clone();
+    settings.policy.metadata = true;
+    let mut plain = GivenTarget::start(spec.unwrap(), settings, None, None, Arrival::New);
+    let (page, _) = plain.scrape(&format!("# TYPE c counter\n{lines}"), a.time_ms);
+    let planned = a.rules.preview(&page, &[]);
+    let sums = planned
+        .iter()
+        .filter(|one| one.labels.get("summed_by").is_some());
+    assert!((100..400).contains(&sums.count()));
+}
+
+#[test]
 fn by_keeps_the_labels_for_later_components() {
     let mut a = Member::new("a", r#"aggregate { match = "g"; by = [] }"#);
     a.scrape(
@@ -276,6 +358,14 @@ fn wrong_arguments_say_what_to_do() {
         (
             r#"aggregate { match = "a"; by = []; type = "summary" }"#,
             "must be \"counter\"",
+        ),
+        (
+            r#"aggregate { match = "a"; by = []; operation = "avg" }"#,
+            "divide a sum by a count",
+        ),
+        (
+            r#"aggregate { match = "a"; by = []; operation = "max"; type = "counter" }"#,
+            "remove `type`",
         ),
         (r#"aggregate_interval = "0s""#, "at least 100ms"),
         (

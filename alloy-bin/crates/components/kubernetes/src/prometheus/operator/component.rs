@@ -36,6 +36,13 @@ const NO_TARGETS: Fault = Fault::notice(
     "Compare their selectors, namespaces and port names with the objects, unless these come later. The agent's log names all such monitors.",
 );
 
+/// Equal raw series collide in the store, but a sum adds both.
+const SUMMED_TWICE: Fault = Fault::warning(
+    "Summed twice",
+    "monitors with different settings scrape the same page with the same labels, so `aggregate` adds the series that both keep twice",
+    "Remove one of the monitors, or give them the same settings, unless their rules keep different metrics.",
+);
+
 /// The component for one kind of monitor.
 pub struct Operator<M: Monitors> {
     id: Arc<str>,
@@ -47,6 +54,7 @@ pub struct Operator<M: Monitors> {
     monitors: AtomicUsize,
     problems: AtomicUsize,
     no_targets: Condition,
+    summed_twice: Condition,
 }
 
 #[async_trait]
@@ -61,7 +69,7 @@ impl<M: Monitors> Component for Operator<M> {
         context.health.discovering();
         Ok(Operator {
             scraper: Scraper::new(&context, arguments.clustering.sharing)?,
-            reduction: Reduction::new(&context),
+            reduction: Reduction::new(&context, arguments.clustering.sharing),
             id: context.id,
             health: context.health,
             arguments: Current::new(arguments),
@@ -69,6 +77,7 @@ impl<M: Monitors> Component for Operator<M> {
             monitors: AtomicUsize::new(0),
             problems: AtomicUsize::new(0),
             no_targets: Condition::default(),
+            summed_twice: Condition::default(),
         })
     }
 
@@ -181,11 +190,20 @@ impl<M: Monitors> Operator<M> {
         self.show(state);
         if has_changed {
             self.show_empty_jobs(state);
+            self.show_repeated_pages(state);
         }
         if is_known {
             self.health.discovered(REFRESH_INTERVAL);
         }
         has_changed
+    }
+
+    fn show_repeated_pages(&self, state: &State<M>) {
+        let has_sums = state.arguments.sums.has_rules();
+        let repeated = has_sums.then(|| long_work(|| self.scraper.repeated_pages()));
+        let describe = |(count, example)| format!("{example}; {count} in all");
+        self.summed_twice
+            .set(&SUMMED_TWICE, repeated.flatten().map(describe));
     }
 
     /// Lists the jobs without targets. The text is limited, so the newest come first.

@@ -1,6 +1,7 @@
 //! Converts a scrape configuration to a job, which finds targets and determines how they are
 //! scraped.
 
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 
 use serde_json::{Map, Value as Json};
@@ -25,6 +26,8 @@ pub(super) struct Job {
     pub(super) finding: Finding,
     pub(super) rules: Rules,
     pub(super) options: Arc<Options>,
+    /// Jobs with the same digest make the same series of a page.
+    pub(super) digest: u64,
 }
 
 /// The result of converting a monitor.
@@ -46,6 +49,16 @@ const RENAMED: [(&str, &str); 2] = [
     ("fallback_scrape_protocol", "scrape_fallback_protocol"),
 ];
 const RENAMED_TLS: [(&str, &str); 3] = [("ca", "ca_pem"), ("cert", "cert_pem"), ("key", "key_pem")];
+/// The settings that only determine the URL, the labels and the pace of targets.
+const OF_TARGETS: [&str; 7] = [
+    "job_name",
+    "relabel_configs",
+    "scheme",
+    "metrics_path",
+    "params",
+    "scrape_interval",
+    "scrape_timeout",
+];
 /// Objects that are attributes in `prometheus.scrape`, not blocks.
 pub(super) const MAPS: [&str; 4] = [
     "params",
@@ -164,12 +177,14 @@ impl Made {
     ) {
         let job = generated.and_then(|(config, finding)| {
             let name = config["job_name"].as_str().unwrap_or_default().into();
+            let digest = digest(&config);
             let (rules, options) = understood(config, arguments)?;
             Ok(Job {
                 name,
                 finding,
                 rules,
                 options: Arc::new(options),
+                digest,
             })
         });
         match job {
@@ -178,6 +193,17 @@ impl Made {
             Err(problem) => self.problems.push(format!("{place}: {problem}")),
         }
     }
+}
+
+/// Returns a hash of the settings that are neither in the URL, nor in the labels, nor in the pace of a target.
+fn digest(config: &Map<String, Json>) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    for (name, value) in config {
+        if !OF_TARGETS.contains(&name.as_str()) {
+            (name, value.to_string()).hash(&mut hasher);
+        }
+    }
+    hasher.finish()
 }
 
 /// Relabeling rules that are read from a list of blocks.

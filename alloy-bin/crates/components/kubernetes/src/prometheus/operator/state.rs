@@ -219,6 +219,7 @@ impl<M: Monitors> State<M> {
         let preparation = |job: &Job| {
             job.preparation(rules, &clustering.excluded_labels, scraper.zone_labels())
                 .with_grouping(sums.grouping())
+                .with_digest(sums.has_rules().then_some(job.digest))
         };
         let Some(changes) = self
             .matching

@@ -1,0 +1,121 @@
+//! [`FirstValues`]: decides whether the first value of a counter is an increase.
+//!
+//! | the counter | its first value |
+//! | --- | --- |
+//! | is of a process that has started since anybody can have counted for the target | counts |
+//! | was not on the last good page of this run, nor on an earlier one | counts |
+//! | is of a metric that is new, too, and a new metric on that page has a large value | does not: a collector has come back |
+//! | is on the first page of a run, or has a timestamp of its own | does not |
+
+use std::collections::HashSet;
+
+use crate::plan::Plan;
+use alloy_formats::ByHash;
+use alloy_formats::telemetry::KnownSamples;
+
+/// The largest first value of new metrics that are taken for first events.
+const NEW_METRIC_MAX: f64 = 10_000.0;
+/// The time by which the start of a process may lie after the beginning of its scrape. Linux rounds it to seconds.
+const START_AHEAD_MS_MAX: i64 = 2000;
+/// The least number of forgotten series that are still recognized. It grows to the size of the largest page.
+const GONE_MIN: usize = 1024;
+/// The most metrics that are remembered. Further ones stay new.
+const METRICS_MAX: usize = 10_000;
+
+/// The knowledge of one run about the earlier pages of its target.
+pub(crate) struct FirstValues {
+    /// The time after which nobody has counted increases of the target.
+    uncounted_since_ms: i64,
+    /// True if nobody but this run has scraped the target since its last good page.
+    has_last_page: bool,
+    metrics: HashSet<u32>,
+    /// The fingerprints of series whose values are forgotten. The newer generation comes first.
+    gone: [ByHash<()>; 2],
+    gone_max: usize,
+}
+
+/// The judgement on the new groups of one page.
+#[derive(Clone, Copy)]
+pub(crate) struct Judgement {
+    scrape_ms: i64,
+    is_new_process: bool,
+    are_new_metrics_small: bool,
+}
+
+impl FirstValues {
+    pub(crate) fn new(uncounted_since_ms: i64) -> Self {
+        FirstValues {
+            uncounted_since_ms,
+            has_last_page: false,
+            metrics: HashSet::new(),
+            gone: Default::default(),
+            gone_max: GONE_MIN,
+        }
+    }
+
+    pub(crate) fn judge(&self, groups: &[(&Plan, &KnownSamples)], scrape_ms: i64) -> Judgement {
+        let (mut starts_ms, mut are_new_metrics_small) = (Vec::new(), true);
+        for (plan, samples) in groups {
+            let value = |place: &u32| samples.points[*place as usize].1;
+            starts_ms.extend(
+                plan.process_starts
+                    .iter()
+                    .map(|place| (value(place) * 1000.0) as i64),
+            );
+            are_new_metrics_small &= plan
+                .counted
+                .iter()
+                .all(|(metric, events)| self.metrics.contains(metric) || *events <= NEW_METRIC_MAX);
+        }
+        let recent_ms = self.uncounted_since_ms..=scrape_ms + START_AHEAD_MS_MAX;
+        Judgement {
+            scrape_ms,
+            is_new_process: !starts_ms.is_empty()
+                && starts_ms.iter().all(|one| recent_ms.contains(one)),
+            are_new_metrics_small,
+        }
+    }
+
+    /// Returns true if a series without a last value counts from zero. `None` stands for a series that the run knows.
+    pub(crate) fn counts(
+        &self,
+        page: Judgement,
+        time_ms: i64,
+        unknown: Option<(u64, u32)>,
+    ) -> bool {
+        let is_new = |(fingerprint, metric)| {
+            self.has_last_page
+                && self
+                    .gone
+                    .iter()
+                    .all(|gone| !gone.contains_key(&fingerprint))
+                && (page.are_new_metrics_small || self.metrics.contains(&metric))
+        };
+        time_ms == page.scrape_ms && (page.is_new_process || unknown.is_some_and(is_new))
+    }
+
+    /// Notes a good page with so many series, and the metrics of its new groups.
+    pub(crate) fn note_page(&mut self, scrape_ms: i64, series: usize, metrics: Vec<u32>) {
+        (self.uncounted_since_ms, self.has_last_page) = (scrape_ms, true);
+        self.gone_max = self.gone_max.max(series);
+        let room = METRICS_MAX.saturating_sub(self.metrics.len());
+        self.metrics.extend(metrics.into_iter().take(room));
+    }
+
+    /// Notes a series whose last value is forgotten. If it comes back, it may have gone on counting.
+    pub(crate) fn note_gone(&mut self, fingerprint: u64) {
+        if self.gone[0].len() >= self.gone_max {
+            self.gone[1] = std::mem::take(&mut self.gone[0]);
+        }
+        self.gone[0].insert(fingerprint, ());
+    }
+
+    /// Notes that another member may scrape the target until this run has its next page.
+    pub(crate) fn note_doubt(&mut self) {
+        (self.uncounted_since_ms, self.has_last_page) = (i64::MAX, false);
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        8 * self.metrics.len() + 16 * (self.gone[0].len() + self.gone[1].len())
+    }
+}
