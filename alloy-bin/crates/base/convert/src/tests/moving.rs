@@ -290,8 +290,13 @@ fn sums_and_limits_of_vmagent_are_converted_if_they_mean_the_same() {
         &rule("match: 'a{dc=\"x\"}', outputs: [total_prometheus]"),
         &["Error 1: `match` names an external label"],
     );
+    let text = convert(kept, &rule("outputs: [max, min, count_series]"), &[parts]);
+    for (operation, output) in [("max", "max"), ("min", "min"), ("count", "count_series")] {
+        let expected = format!(r#"operation = "{operation}" suffix = ":30s_by_job_{output}""#);
+        assert!(text.contains(&expected), "{expected}\nin\n{text}");
+    }
     for more in [
-        "outputs: [max]",
+        "outputs: [avg]",
         "outputs: [sum_samples]",
         "outputs: [total], drop_input_labels: [a]",
     ] {

@@ -1,4 +1,4 @@
-//! The stream aggregation of vmagent, as far as it adds up counters and gauges. Each job gets the blocks `aggregate`.
+//! The stream aggregation of vmagent, as far as its parts combine in a query. Each job gets the blocks `aggregate`.
 
 use std::time::Duration;
 
@@ -98,7 +98,7 @@ impl Aggregation {
         if let Some(first) = rules.first().filter(|_| !all.blocks.is_empty()) {
             first.warn(
                 "each sum gets the label summed_by, and can have several parts",
-                "query it with sum(), such as sum(rate(…))",
+                "query it with sum(), such as sum(rate(…)), or with max() or min()",
             );
         }
         all
@@ -147,13 +147,13 @@ impl Aggregation {
             stem += &format!("_{argument}_{}", labels.join("_"));
         }
         for output in outputs {
-            let Some(kind) = type_of(output, dedup == Some(interval)) else {
+            let Some((how, value)) = operation_of(output, dedup == Some(interval)) else {
                 continue;
             };
             for selector in &selectors {
                 let mut block = block.clone().with("match", Expression::text(selector));
                 block.set(argument, Expression::texts(&labels));
-                block.set("type", Expression::text(kind));
+                block.set(how, Expression::text(value));
                 let suffix = if keeps_names {
                     String::new()
                 } else {
@@ -181,18 +181,21 @@ impl Aggregation {
     }
 }
 
-/// Returns the `type` of a rule for an output of vmagent, or reports why there is none.
-fn type_of(output: Value<'_>, has_one_sample: bool) -> Option<&'static str> {
+/// Returns the argument of a rule and its value for an output of vmagent, or reports why there is none.
+fn operation_of(output: Value<'_>, has_one_sample: bool) -> Option<(&'static str, &'static str)> {
     match output.text()? {
-        "total_prometheus" => Some("counter"),
+        "max" => Some(("operation", "max")),
+        "min" => Some(("operation", "min")),
+        "count_series" => Some(("operation", "count")),
+        "total_prometheus" => Some(("type", "counter")),
         "total" => {
             output.warn(
-                "the first value of a new series is not added, as with total_prometheus",
+                "the first value of a new target is added only if its process_start_time_seconds is recent",
                 "",
             );
-            Some("counter")
+            Some(("type", "counter"))
         }
-        "sum_samples" if has_one_sample => Some("gauge"),
+        "sum_samples" if has_one_sample => Some(("type", "gauge")),
         "sum_samples" => {
             output.refuse(
                 "sum_samples adds several samples of a series",
@@ -200,8 +203,13 @@ fn type_of(output: Value<'_>, has_one_sample: bool) -> Option<&'static str> {
             );
             None
         }
+        "avg" => {
+            let hint = "use sum_samples with dedup_interval, and count_series, and divide them in the query";
+            output.refuse("the averages of several members cannot be combined", hint);
+            None
+        }
         other => {
-            let hint = "use total_prometheus for counters, or a recording rule in the store";
+            let hint = "use total for counters, max, min or count_series, or a recording rule in the store";
             output.refuse(&format!("the output {other:?} cannot be converted"), hint);
             None
         }
