@@ -30,7 +30,7 @@ impl ServiceManager {
     /// Sends lines such as `READY=1`.
     pub fn tell(&self, lines: &str) {
         if let Some(Err(error)) = self.0.as_ref().map(|socket| socket.send(lines.as_bytes())) {
-            tracing::warn!(%error, lines, "the service manager cannot be told");
+            tracing::warn!(%error, lines, "cannot send a notification to the service manager");
         }
     }
 

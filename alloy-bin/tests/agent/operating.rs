@@ -399,11 +399,13 @@ fn what_is_said_too_often_is_counted_and_what_is_printed_is_not() {
     assert_eq!(post(loki, "/loki/api/v1/push", &body), "204");
     world.until("all is printed", || said("received log entry") == 100);
     let told = |line: &str| -> Option<usize> {
-        let (_, rest) = line.split_once("msg=\"the same was said too often\" left_out=")?;
+        let (_, rest) = line.split_once(
+            "msg=\"a message has repeated too often, and its repetitions are left out\" left_out=",
+        )?;
         let (count, what) = rest.split_once(' ')?;
         assert_eq!(
             what,
-            "said=\"the configuration cannot be loaded; the old one goes on\""
+            "said=\"the configuration cannot be loaded; the previous one stays in use\""
         );
         count.parse().ok()
     };

@@ -45,7 +45,7 @@ async fn a_full_log_stops_the_files_and_loses_nothing() {
         assert!(
             agent
                 .last_words(50)
-                .contains("lines wait, the receiver has no room")
+                .contains("reading pauses, because the receiver is full")
         );
         agent.kill().expect("a child");
         agent.start_again().expect("starts");

@@ -5,7 +5,7 @@
 //! process and for a counter. Therefore no nonce is used twice, although no state is kept on
 //! disk. The counter also reveals repeated packets.
 //!
-//! Without a key, an attacker cannot read, change, forge or repeat the messages of members. Two
+//! An attacker who lacks the key cannot read, change, forge or repeat the messages of members. Two
 //! risks remain:
 //!
 //! - Each member is trusted in everything that it sends.

@@ -280,7 +280,7 @@ impl Fetcher {
         tracing::warn!(
             import = self.id,
             error,
-            "cannot fetch a module; the one before is kept"
+            "cannot fetch a module; its previous version stays in use"
         );
     }
 }

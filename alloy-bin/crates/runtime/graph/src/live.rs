@@ -171,7 +171,7 @@ impl Live {
                 problem = false,
                 component_id = &*id,
                 reason,
-                "a component works no more"
+                "a component has stopped working"
             );
             health.ended(reason);
             if !stop_signal.is_cancelled() {

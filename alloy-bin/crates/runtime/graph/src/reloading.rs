@@ -185,7 +185,7 @@ impl Inner {
         tracing::error!(
             problem = false,
             error,
-            "the configuration cannot be loaded; the old one goes on"
+            "the configuration cannot be loaded; the previous one stays in use"
         );
         let headline = error.lines().next().unwrap_or_default().to_owned();
         self.ownership()

@@ -514,7 +514,7 @@ impl Inner {
                     if live.apply(before).await.is_err() {
                         tracing::error!(
                             component_id = &**live.id(),
-                            "cannot take its old arguments again"
+                            "cannot restore the previous arguments of a component"
                         );
                     }
                 }
@@ -603,7 +603,7 @@ impl Inner {
             tracing::error!(
                 problem = false,
                 error,
-                "the configuration cannot follow a change; what was goes on"
+                "cannot apply a changed value; the components keep their previous arguments"
             );
             let mut state = self.state();
             if let Some(node) = state.nodes.iter_mut().find(|node| node.id == shape) {
@@ -689,7 +689,7 @@ impl Inner {
                         problem = false,
                         component_id = &**live.id(),
                         error,
-                        "the new arguments are not taken; the old ones go on"
+                        "a component refuses its new arguments, and keeps the previous ones"
                     );
                 } else {
                     state.nodes[index].value = arguments;

@@ -264,7 +264,7 @@ impl<T: Object> Watcher<T> {
         tracing::info!(
             kind = T::PLURAL,
             namespace = self.selection.namespace,
-            "the API server has forgotten the last version, listing anew"
+            "the resource version has expired at the API server, listing anew"
         );
         self.backoff.fail_after_first();
         self.list_again();

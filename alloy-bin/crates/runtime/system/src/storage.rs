@@ -125,7 +125,7 @@ pub fn open(path: &Path) -> anyhow::Result<File> {
         tracing::warn!(problem = false,
             count = left.len(),
             first = %first.display(),
-            "other users may read stored data, and it is not this user's to change that"
+            "other users can read the storage folder, and the agent may not change its permissions"
         );
     }
     Ok(lock)

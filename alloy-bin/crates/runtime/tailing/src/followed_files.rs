@@ -251,7 +251,7 @@ impl Driver {
         });
         if bookmarks.recovered().len() > 0 {
             tracing::info!(component_id = %base.id, files = bookmarks.recovered().len(),
-                "the agent had ended without a last save, going on where it was");
+                "the agent had ended without saving its positions, and continues from their journal");
         }
         let fanout = Fanout::new(arguments.forward_to.clone());
         let journal = journal.map(Arc::new);

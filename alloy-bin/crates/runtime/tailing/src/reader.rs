@@ -344,7 +344,7 @@ impl Reader {
             self.shared.keeper.iter().for_each(Keeper::report_refusal);
             if !said.swap(true, Relaxed) {
                 tracing::warn!(problem = false, component_id = %self.shared.id, path = %tail.path().display(), %error,
-                    "lines wait, the receiver has no room");
+                    "reading pauses, because the receiver is full");
             }
         };
         let waiting = Waiting(&self.shared.metrics, AtomicBool::new(false));

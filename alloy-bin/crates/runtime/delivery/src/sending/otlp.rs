@@ -80,7 +80,7 @@ pub(crate) fn taken(response: &[u8]) -> Posted {
     };
     let why = shown(why);
     if rejected == 0 && !why.is_empty() && (!why.starts_with('{') || why.contains("errorMessage")) {
-        tracing::warn!(why, "the endpoint took everything and has a warning");
+        tracing::warn!(why, "the endpoint has accepted all items, with a warning");
     }
     let rejected = (rejected > 0).then_some(Rejected {
         count: Count::Exactly(rejected),

@@ -73,7 +73,7 @@ pub fn limit_logs_on_volume(
     lock(&BUDGET).bytes = Some(bytes);
     tracing::info!(
         bytes,
-        "all logs together may take this (--storage.max-size)"
+        "this is the size limit of all WALs together (--storage.max-size)"
     );
     Ok(())
 }

@@ -50,7 +50,7 @@ impl Repeats {
                 problem = false,
                 left_out = times - BURST,
                 said = message,
-                "the same was said too often"
+                "a message has repeated too often, and its repetitions are left out"
             );
         }
     }

@@ -319,11 +319,11 @@ impl Ownership {
             // the second member.
             because.push(if elsewhere {
                 format!(
-                    "{} has the copy of its state, being the best outside of its zone; who follows if {owner} dies gets it there",
+                    "{} has the copy of its state, as the first in rank outside the owner's zone; if {owner} dies, the next owner fetches it from there",
                     second.node.name
                 )
             } else {
-                format!("{} has the copy of its state and follows if {owner} dies", second.node.name)
+                format!("{} has the copy of its state, and becomes the owner if {owner} dies", second.node.name)
             });
         }
         if let Some(lender) = &status.stands_in_for {

@@ -163,7 +163,7 @@ fn change(event: &ClusterEvent) -> Change {
         ),
         ClusterEvent::Rejoined => of_this(
             "warn",
-            "the others took this node for dead; it is back",
+            "the other members had declared this one dead; it has joined again",
             String::new(),
         ),
         ClusterEvent::NameTaken(node) => new_change(
@@ -200,13 +200,13 @@ fn change(event: &ClusterEvent) -> Change {
         }
         ClusterEvent::Isolated { others, patience } => of_this(
             "warn",
-            "nobody is heard any more; this node keeps to what it owns",
+            "no other member answers; this one keeps only its own targets and files for now",
             format!("{others} others were there; for {patience:?} at most"),
         ),
-        ClusterEvent::Reconnected => of_this("info", "the others are heard again", String::new()),
+        ClusterEvent::Reconnected => of_this("info", "other members answer again", String::new()),
         ClusterEvent::ViewsDiffer { with } => new_change(
             "warn",
-            "a member has seen other members than this node for more than 10 s",
+            "another member's list of members has differed from this one's for more than 10 s",
             with,
             String::new(),
         ),
@@ -217,12 +217,12 @@ fn change(event: &ClusterEvent) -> Change {
         ),
         ClusterEvent::StartedAlone { known } => of_this(
             "warn",
-            "none of the members of the last start is found; this node goes ahead without them",
+            "none of the members of the last run answers; this one starts without them",
             format!("{known} were known"),
         ),
         ClusterEvent::TooSmall { members, wanted } => of_this(
             "warn",
-            "too few members have come in time; this node goes ahead (--cluster.wait-timeout)",
+            "too few members have joined in time; this one starts anyway (--cluster.wait-timeout)",
             format!("{members} of {wanted}"),
         ),
         other => of_this("info", "the cluster has changed", format!("{other:?}")),

@@ -243,7 +243,7 @@ impl Announcer {
             .set_metadata(metadata.as_bytes())
             .await
         {
-            tracing::warn!(%error, "the others are not told which configuration runs here");
+            tracing::warn!(%error, "cannot tell the other members which configuration this one runs");
         }
     }
 }

@@ -110,7 +110,7 @@ impl Tail {
         let Some(position) = Candidate::new(path, open, seen, &originals).compare(originals) else {
             return Ok(());
         };
-        tracing::info!(path = %path.display(), offset = position.offset, "file is a copy, reading on where its original was");
+        tracing::info!(path = %path.display(), offset = position.offset, "a file is a rotated copy, and is read from the position of its original");
         let position = Position {
             identity: own.identity,
             last_ns: own.last_ns.max(position.last_ns),
