@@ -63,7 +63,9 @@ class Proxy(Quiet):
             REQUESTS[tenant] += 1
         if tenant in FAILING:
             return self.answer(503)
-        urllib.request.urlopen("http://127.0.0.1:9090/api/v1/write", body).close()
+        headers = {"Content-Type": self.headers["Content-Type"]}
+        request = urllib.request.Request("http://127.0.0.1:9090/api/v1/write", body, headers)
+        urllib.request.urlopen(request).close()
         return self.answer(204)
 
 
