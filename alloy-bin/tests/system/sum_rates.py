@@ -7,6 +7,7 @@ of the query in intervals. The guide's settings are `--interval=15 --windows=20`
 """
 
 import itertools
+import signal
 import time
 
 from lib import OPTIONS, Prometheus, cluster, fail, main, members_agree, say, start, wait_until
@@ -86,6 +87,8 @@ def check(event, window, since, until):
 def test():
     interval_s, windows = int(OPTIONS.interval), list(map(int, OPTIONS.windows.split(",")))
     rest_s = (max(windows) + 2) * interval_s
+    # The start and each event have a rest, which the usual time of a test does not cover.
+    signal.alarm(signal.alarm(0) + 6 * rest_s)
     serve(Pages, PORT)
     *members, extra = cluster(list("abcd"), configuration(interval_s))
     start(STORE, *members)

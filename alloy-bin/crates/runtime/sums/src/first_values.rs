@@ -7,8 +7,6 @@
 //! | is of a metric that is new, too, and a new metric on that page has a large value | does not: a collector has come back |
 //! | is on the first page of a run, or has a timestamp of its own | does not |
 
-use std::collections::HashSet;
-
 use crate::plan::Plan;
 use alloy_formats::ByHash;
 use alloy_formats::telemetry::KnownSamples;
@@ -28,7 +26,8 @@ pub(crate) struct FirstValues {
     uncounted_since_ms: i64,
     /// True if nobody but this run has scraped the target since its last good page.
     has_last_page: bool,
-    metrics: HashSet<u32>,
+    /// The metrics that the target has had, in the order of their hashes.
+    metrics: Vec<u32>,
     /// The fingerprints of series whose values are forgotten. The newer generation comes first.
     gone: [ByHash<()>; 2],
     gone_max: usize,
@@ -47,7 +46,7 @@ impl FirstValues {
         FirstValues {
             uncounted_since_ms,
             has_last_page: false,
-            metrics: HashSet::new(),
+            metrics: Vec::new(),
             gone: Default::default(),
             gone_max: GONE_MIN,
         }
@@ -65,7 +64,7 @@ impl FirstValues {
             are_new_metrics_small &= plan
                 .counted
                 .iter()
-                .all(|(metric, events)| self.metrics.contains(metric) || *events <= NEW_METRIC_MAX);
+                .all(|(metric, events)| self.has_had(*metric) || *events <= NEW_METRIC_MAX);
         }
         let recent_ms = self.uncounted_since_ms..=scrape_ms + START_AHEAD_MS_MAX;
         Judgement {
@@ -89,17 +88,22 @@ impl FirstValues {
                     .gone
                     .iter()
                     .all(|gone| !gone.contains_key(&fingerprint))
-                && (page.are_new_metrics_small || self.metrics.contains(&metric))
+                && (page.are_new_metrics_small || self.has_had(metric))
         };
         time_ms == page.scrape_ms && (page.is_new_process || unknown.is_some_and(is_new))
     }
 
     /// Notes a good page with so many series, and the metrics of its new groups.
-    pub(crate) fn note_page(&mut self, scrape_ms: i64, series: usize, metrics: Vec<u32>) {
+    pub(crate) fn note_page(&mut self, scrape_ms: i64, series: usize, mut metrics: Vec<u32>) {
         (self.uncounted_since_ms, self.has_last_page) = (scrape_ms, true);
         self.gone_max = self.gone_max.max(series);
-        let room = METRICS_MAX.saturating_sub(self.metrics.len());
-        self.metrics.extend(metrics.into_iter().take(room));
+        metrics.retain(|metric| !self.has_had(*metric));
+        metrics.truncate(METRICS_MAX.saturating_sub(self.metrics.len()));
+        if !metrics.is_empty() {
+            self.metrics.append(&mut metrics);
+            self.metrics.sort_unstable();
+            self.metrics.shrink_to_fit();
+        }
     }
 
     /// Notes a series whose last value is forgotten. If it comes back, it may have gone on counting.
@@ -116,6 +120,10 @@ impl FirstValues {
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        8 * self.metrics.len() + 16 * (self.gone[0].len() + self.gone[1].len())
+        4 * self.metrics.len() + 16 * (self.gone[0].len() + self.gone[1].len())
+    }
+
+    fn has_had(&self, metric: u32) -> bool {
+        self.metrics.binary_search(&metric).is_ok()
     }
 }

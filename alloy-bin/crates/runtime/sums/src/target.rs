@@ -139,6 +139,7 @@ impl Target {
         if result.kind != BatchKind::Failure {
             reduced.dropped = self.admit(result.time_ms, &mut withdrawn, shared);
         }
+        self.offer_room(shared);
         // As in the batch, the newest group comes first.
         for group in self.groups.iter_mut().rev() {
             let samples = find(group.id).expect("the others are removed");

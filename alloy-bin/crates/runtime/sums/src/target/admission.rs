@@ -59,15 +59,22 @@ impl Target {
             lacking = self.lacking(&shared.sums);
         }
         self.has_dropped = !lacking.is_empty();
+        lacking.iter().filter(|one| one.sum.is_none()).count()
+    }
+
+    /// Offers the target's room to smaller ones, if its last page did not fit. That also holds while it is down.
+    pub(super) fn offer_room(&self, shared: &mut Shared) {
+        if !self.has_dropped {
+            return;
+        }
         let demands = self.demands(&self.outputs(&shared.sums));
-        if self.has_dropped && demands.whole().sent > 0 {
+        if demands.whole().sent > 0 {
             shared.budgets.of(self.group).offer(Lender {
                 run: self.run,
                 whole: demands.whole(),
                 metric: demands.largest_incomplete(|_| true),
             });
         }
-        lacking.iter().filter(|one| one.sum.is_none()).count()
     }
 
     /// Stops sending series while the group is above its limit. Returns the places of the raw ones.

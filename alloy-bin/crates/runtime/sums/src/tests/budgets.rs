@@ -172,6 +172,18 @@ fn an_exploding_pod_takes_no_room_from_new_pods_nor_from_small_metrics() {
 }
 
 #[test]
+fn a_pod_that_is_down_gives_way_only_if_its_last_page_did_not_fit() {
+    for (ids, expected) in [(30, 5), (20, 0)] {
+        let mut a = Member::new("a", &config(25));
+        a.scrape("large", &with_ids(0..ids));
+        a.scrape("large", DOWN);
+        assert_eq!(a.scrape("new", &with_ids(0..0)).len(), expected);
+        a.scrape("large", DOWN);
+        assert_eq!(a.scrape("new", &with_ids(0..0)).len(), expected);
+    }
+}
+
+#[test]
 fn a_small_metric_takes_room_from_a_large_one_only_if_that_is_incomplete() {
     for (ids, expected) in [(30, (6, 19)), (20, (5, 20))] {
         for config in raw_and_summed(25) {
