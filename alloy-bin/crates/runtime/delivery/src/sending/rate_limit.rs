@@ -11,7 +11,9 @@ const TAKEN_PER_REFUSAL: usize = 16;
 const ROUNDS_MIN: usize = 3;
 /// The number of taken requests after which a limit is tried with one more request at a time.
 const TAKEN_PER_TRY: u64 = 200;
-/// The same number after a try that was not refused, for each request that fits. The limit may have ended, and a low one
+/// The most time that these requests may take at the limit's rate, so that a slow endpoint is tried as soon.
+const TRY_WITHIN: Duration = Duration::from_secs(60);
+/// The number of taken requests after a try that was not refused, for each request that fits. The limit may have ended, and a low one
 /// would otherwise slow the sender down for minutes.
 const TAKEN_PER_FURTHER_TRY: u64 = 32;
 /// The share of the limit that is used. The rest lets the endpoint's allowance for bursts recover.
@@ -21,7 +23,7 @@ const USED_SHARE: f64 = 0.95;
 #[derive(Default)]
 pub(super) struct RateLimit {
     last: Option<Round>,
-    /// The requests at a time that fit into the limit, and the total of taken requests when that was found.
+    /// The requests at a time that fit into the limit, and the total of taken requests at which one more is tried.
     fitting: Option<(usize, u64)>,
 }
 
@@ -46,8 +48,8 @@ struct Round {
 impl RateLimit {
     /// Returns the most requests at a time.
     pub(super) fn allowed(&self, taken_total: u64) -> usize {
-        self.fitting.map_or(usize::MAX, |(fitting, since)| {
-            let Some(tried) = (taken_total - since).checked_sub(TAKEN_PER_TRY) else {
+        self.fitting.map_or(usize::MAX, |(fitting, first_try)| {
+            let Some(tried) = taken_total.checked_sub(first_try) else {
                 return fitting;
             };
             let per_try = TAKEN_PER_TRY.min(TAKEN_PER_FURTHER_TRY * fitting as u64);
@@ -68,7 +70,10 @@ impl RateLimit {
                 if in_a_row >= ROUNDS_MIN || self.fitting.is_some() {
                     let round_trips = last.at.elapsed().div_duration_f64(refusal.round_trip);
                     let fitting = (USED_SHARE * taken as f64 / round_trips) as usize;
-                    self.fitting = Some((fitting.max(1), refusal.taken_total));
+                    let fitting = fitting.max(1);
+                    let in_time = fitting as f64 * TRY_WITHIN.div_duration_f64(refusal.round_trip);
+                    let first_try = refusal.taken_total + TAKEN_PER_TRY.min(in_time as u64);
+                    self.fitting = Some((fitting, first_try));
                 }
             } else {
                 last.refusals += 1;
@@ -81,5 +86,30 @@ impl RateLimit {
             refusals: 1,
             in_a_row,
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_limit_is_tried_again_after_200_requests_or_those_of_a_minute() {
+        for (round_trip_ms, first_try) in [(100, 200), (2000, 30)] {
+            let (mut limit, round_trip) =
+                (RateLimit::default(), Duration::from_millis(round_trip_ms));
+            for taken_total in [0, 2, 4] {
+                let began = Instant::now();
+                tokio::time::advance(2 * round_trip).await;
+                limit.note_refusal(&Refusal {
+                    began,
+                    had_extra: true,
+                    running: 2,
+                    taken_total,
+                    round_trip,
+                });
+            }
+            assert_eq!([3, 4].map(|taken| limit.allowed(taken + first_try)), [1, 2]);
+        }
     }
 }
