@@ -22,6 +22,9 @@ use crate::timeouts::{CONFIRM_TIMEOUT, TICK};
 /// again.
 const BATCHES_MAX: usize = 256;
 
+/// The states that one round sends, by receiver.
+type Outgoing = BTreeMap<NodeName, Vec<(Key, StateCopy)>>;
+
 /// The keys whose current states the successors do not have yet.
 #[derive(Default)]
 pub(super) struct Replicas {
@@ -80,26 +83,22 @@ impl Replicas {
         self.flush_at.get_or_insert(earliest.max(now));
     }
 
-    /// Sends the changed states, if it is time. With a placer, the next member in rank gets second copies.
-    pub(super) fn flush(
+    /// Returns the changed states for each successor, if it is time. The caller passes them to [`Self::send`].
+    pub(super) fn take_due(
         &mut self,
         now: Instant,
         limits: StepLimits,
         me: &NodeName,
         entries: &Entries,
-        placer: Option<&Placer>,
-        queue: &mut SendQueue,
-    ) {
-        if self.flush_at.take_if(|at| *at <= now).is_none() {
-            return;
-        }
+    ) -> Option<Outgoing> {
+        self.flush_at.take_if(|at| *at <= now)?;
         self.flushed_at = Some(now);
         self.is_congested = self.open_copies(now) >= limits.open;
         if self.is_congested {
             self.flush_at = Some(now + TICK);
-            return;
+            return None;
         }
-        let mut outgoing: BTreeMap<NodeName, Vec<(Key, StateCopy)>> = BTreeMap::new();
+        let mut outgoing = Outgoing::new();
         for key in self
             .sweep
             .take(limits.keys, |from| self.changed.range(from..))
@@ -119,6 +118,18 @@ impl Replicas {
                     .push((key, copy.clone()));
             }
         }
+        Some(outgoing)
+    }
+
+    /// Sends the states, and plans the next round. With a placer, the next member in rank gets second copies.
+    pub(super) fn send(
+        &mut self,
+        now: Instant,
+        mut outgoing: Outgoing,
+        me: &NodeName,
+        placer: Option<&Placer>,
+        queue: &mut SendQueue,
+    ) {
         if let Some(placer) = placer {
             for (keeper, copies) in outgoing.clone() {
                 for (key, copy) in copies {

@@ -525,9 +525,11 @@ impl Table {
         placer: &Placer,
         queue: &mut SendQueue,
     ) {
+        let Some(due) = self.replicas.take_due(now, limits, &self.me, &self.entries) else {
+            return;
+        };
         let second_copies = self.unsaved.is_some().then_some(placer);
-        self.replicas
-            .flush(now, limits, &self.me, &self.entries, second_copies, queue);
+        self.replicas.send(now, due, &self.me, second_copies, queue);
     }
 
     pub(super) fn handle_replicated(&mut self, from: &NodeName, batch: u64) {
