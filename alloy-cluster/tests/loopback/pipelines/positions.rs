@@ -264,7 +264,10 @@ async fn a_call_with_a_repeated_position_appends_none_of_its_parts() {
     let builder = Pipeline::builder("tables", folder.path()).with_positions();
     let pipeline = builder.build([(TABLE, ())]).await.unwrap();
     let (started, mut outputs) = tokio::sync::mpsc::unbounded_channel();
-    let job = move |(), output, _| std::future::ready(started.send(output).unwrap());
+    let job = move |(), output, _| {
+        started.send(output).unwrap();
+        std::future::ready(())
+    };
     let test = async {
         let output: Output = outputs.recv().await.unwrap();
         let rows = |positions: [u64; 4]| Vec::from(positions.map(|at| (at, vec![0; 40_000])));
