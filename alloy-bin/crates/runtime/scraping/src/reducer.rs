@@ -72,9 +72,9 @@ pub struct Start<'a> {
 pub enum Arrival {
     /// No member has a state of the target.
     New,
-    /// No member has a state of the target, but one with other labels had its URL.
+    /// No member has a state of the target, but one with other labels has had its URL.
     Relabeled {
-        /// The time at which that target has ended.
+        /// The time at which that target has ended, or at which this one has joined it.
         since_ms: i64,
     },
     /// The last run was on this member, with other settings.

@@ -2,23 +2,21 @@
 //!
 //! | the counter | its first value |
 //! | --- | --- |
-//! | is of a process that has started since anybody can have counted for the target | counts |
+//! | is of a process that has started since anybody can have counted for the target, and is no exporter | counts |
 //! | was not on the last good page of this run, nor on an earlier one | counts |
-//! | is of a metric that is new, too, and a new metric on that page has a large value | does not: a collector has come back |
+//! | comes on a page where any first value is large | does not: these counters are probably old |
 //! | is on the first page of a run, or has a timestamp of its own | does not |
 
 use crate::plan::Plan;
 use alloy_formats::ByHash;
 use alloy_formats::telemetry::KnownSamples;
 
-/// The largest first value of new metrics that are taken for first events.
-const NEW_METRIC_MAX: f64 = 10_000.0;
+/// The largest first value that is taken for first events. It bounds the jump that an old counter can cause.
+pub(crate) const FIRST_EVENTS_MAX: f64 = 10_000.0;
 /// The time by which the start of a process may lie after the beginning of its scrape. Linux rounds it to seconds.
 const START_AHEAD_MS_MAX: i64 = 2000;
 /// The least number of forgotten series that are still recognized. It grows to the size of the largest page.
 const GONE_MIN: usize = 1024;
-/// The most metrics that are remembered. Further ones stay new.
-const METRICS_MAX: usize = 10_000;
 
 /// The knowledge of one run about the earlier pages of its target.
 pub(crate) struct FirstValues {
@@ -26,8 +24,6 @@ pub(crate) struct FirstValues {
     uncounted_since_ms: i64,
     /// True if nobody but this run has scraped the target since its last good page.
     has_last_page: bool,
-    /// The metrics that the target has had, in the order of their hashes.
-    metrics: Vec<u32>,
     /// The fingerprints of series whose values are forgotten. The newer generation comes first.
     gone: [ByHash<()>; 2],
     gone_max: usize,
@@ -38,7 +34,7 @@ pub(crate) struct FirstValues {
 pub(crate) struct Judgement {
     scrape_ms: i64,
     is_new_process: bool,
-    are_new_metrics_small: bool,
+    are_first_values_small: bool,
 }
 
 impl FirstValues {
@@ -46,14 +42,19 @@ impl FirstValues {
         FirstValues {
             uncounted_since_ms,
             has_last_page: false,
-            metrics: Vec::new(),
             gone: Default::default(),
             gone_max: GONE_MIN,
         }
     }
 
-    pub(crate) fn judge(&self, groups: &[(&Plan, &KnownSamples)], scrape_ms: i64) -> Judgement {
-        let (mut starts_ms, mut are_new_metrics_small) = (Vec::new(), true);
+    /// Judges the new groups of a page. `has_last` tells whether the series with a fingerprint goes on from a last value.
+    pub(crate) fn judge(
+        &self,
+        groups: &[(&Plan, &KnownSamples)],
+        has_last: impl Fn(u64) -> bool,
+        scrape_ms: i64,
+    ) -> Judgement {
+        let (mut starts_ms, mut are_first_values_small) = (Vec::new(), true);
         for (plan, samples) in groups {
             let value = |place: &u32| samples.points[*place as usize].1;
             starts_ms.extend(
@@ -61,49 +62,36 @@ impl FirstValues {
                     .iter()
                     .map(|place| (value(place) * 1000.0) as i64),
             );
-            are_new_metrics_small &= plan
-                .counted
-                .iter()
-                .all(|(metric, events)| self.has_had(*metric) || *events <= NEW_METRIC_MAX);
+            are_first_values_small &= plan.large_counters.iter().copied().all(&has_last);
         }
         let recent_ms = self.uncounted_since_ms..=scrape_ms + START_AHEAD_MS_MAX;
         Judgement {
             scrape_ms,
             is_new_process: !starts_ms.is_empty()
+                && groups.iter().all(|(plan, _)| !plan.is_exporter)
                 && starts_ms.iter().all(|one| recent_ms.contains(one)),
-            are_new_metrics_small,
+            are_first_values_small,
         }
     }
 
     /// Returns true if a series without a last value counts from zero. `None` stands for a series that the run knows.
-    pub(crate) fn counts(
-        &self,
-        page: Judgement,
-        time_ms: i64,
-        unknown: Option<(u64, u32)>,
-    ) -> bool {
-        let is_new = |(fingerprint, metric)| {
+    pub(crate) fn counts(&self, page: Judgement, time_ms: i64, unknown: Option<u64>) -> bool {
+        let is_new = |fingerprint| {
             self.has_last_page
                 && self
                     .gone
                     .iter()
                     .all(|gone| !gone.contains_key(&fingerprint))
-                && (page.are_new_metrics_small || self.has_had(metric))
         };
-        time_ms == page.scrape_ms && (page.is_new_process || unknown.is_some_and(is_new))
+        time_ms == page.scrape_ms
+            && page.are_first_values_small
+            && (page.is_new_process || unknown.is_some_and(is_new))
     }
 
-    /// Notes a good page with so many series, and the metrics of its new groups.
-    pub(crate) fn note_page(&mut self, scrape_ms: i64, series: usize, mut metrics: Vec<u32>) {
+    /// Notes a good page with so many series.
+    pub(crate) fn note_page(&mut self, scrape_ms: i64, series: usize) {
         (self.uncounted_since_ms, self.has_last_page) = (scrape_ms, true);
         self.gone_max = self.gone_max.max(series);
-        metrics.retain(|metric| !self.has_had(*metric));
-        metrics.truncate(METRICS_MAX.saturating_sub(self.metrics.len()));
-        if !metrics.is_empty() {
-            self.metrics.append(&mut metrics);
-            self.metrics.sort_unstable();
-            self.metrics.shrink_to_fit();
-        }
     }
 
     /// Notes a series whose last value is forgotten. If it comes back, it may have gone on counting.
@@ -120,10 +108,6 @@ impl FirstValues {
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        4 * self.metrics.len() + 16 * (self.gone[0].len() + self.gone[1].len())
-    }
-
-    fn has_had(&self, metric: u32) -> bool {
-        self.metrics.binary_search(&metric).is_ok()
+        16 * (self.gone[0].len() + self.gone[1].len())
     }
 }

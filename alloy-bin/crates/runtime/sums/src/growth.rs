@@ -29,7 +29,7 @@ impl Growth {
     /// `ended` is the number of the target's series that have ended and still have room.
     pub(crate) fn describe(&self, ended: usize) -> String {
         let largest = self.metrics.iter().max_by_key(|(_, (_, dropped))| *dropped);
-        let Some((metric, (series, _))) = largest else {
+        let Some((metric, (series, dropped))) = largest else {
             return String::new();
         };
         let mut values = BTreeMap::<&str, BTreeSet<&str>>::new();
@@ -39,6 +39,11 @@ impl Growth {
         // The bounds of a histogram are fixed.
         values.retain(|label, values| *label != "le" && values.len() > 1);
         match values.iter().max_by_key(|(_, values)| values.len()) {
+            // The new series would fit if they could replace the old ones, so any label may have changed.
+            Some((label, values)) if ended >= *dropped => format!(
+                "the metric {metric} gets new series, while {ended} of one target that have ended keep their room for 20 minutes. Look for a label whose values change; {label} has the most at a time ({})",
+                values.len()
+            ),
             Some((label, values)) => format!(
                 "the metric {metric} grows by the label {label}, which has {} values on one target",
                 values.len()

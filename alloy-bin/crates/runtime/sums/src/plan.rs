@@ -6,11 +6,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::arguments::Arguments;
 use crate::buckets::Buckets;
+use crate::first_values::FIRST_EVENTS_MAX;
 use crate::kinds::{Addition, Kind, Stated, Types, may_not_add_up};
 use crate::rule::Rule;
 use crate::state::State;
 use crate::sums::bytes_of_sum;
-use crate::unit::{Unit, metric_of};
+use crate::unit::Unit;
 use crate::way_out;
 use alloy_component::internal::SeriesPath;
 use alloy_formats::telemetry::{
@@ -23,14 +24,16 @@ use alloy_formats::telemetry::{
 pub(crate) struct Plan {
     pub(crate) fingerprints: Vec<u64>,
     pub(crate) roles: Vec<Role>,
-    /// The unit of each place. Without a budget, it has only the metric.
+    /// The unit of each place. It is empty without a budget.
     pub(crate) units: Vec<Unit>,
     /// The different sums of the group.
     pub(crate) sums: Vec<PlannedSum>,
     /// The places that are added up, in their order, each with an index in `sums`.
     pub(crate) inputs: Vec<(u32, u32)>,
-    /// The metrics whose increases are added up, each with the most events that a series of it has counted.
-    pub(crate) counted: HashMap<u32, f64>,
+    /// The fingerprints of the summed counters whose values are too large for first events.
+    pub(crate) large_counters: Vec<u64>,
+    /// True if the page is an exporter's, whose counters can be older than its process.
+    pub(crate) is_exporter: bool,
     /// The places of `process_start_time_seconds`.
     pub(crate) process_starts: Vec<u32>,
     /// The findings for `alloy doctor`, each with the first metric that has it.
@@ -161,15 +164,12 @@ impl Planner<'_> {
         if name == "process_start_time_seconds" && role != Role::Ended {
             plan.process_starts.push(plan.roles.len() as u32);
         }
+        plan.is_exporter |= name.ends_with("_exporter_build_info");
         plan.fingerprints.push(series.fingerprint);
         plan.roles.push(role);
-        plan.units.push(match self.arguments.series_limit {
-            Some(_) => Unit::of(series.labels),
-            None => Unit {
-                metric: metric_of(name),
-                labels: 0,
-            },
-        });
+        if self.arguments.series_limit.is_some() {
+            plan.units.push(Unit::of(series.labels));
+        }
     }
 
     fn apply_rules(&self, series: Series<'_>, draft: &mut Draft) -> Role {
@@ -224,12 +224,8 @@ impl Planner<'_> {
         };
         let plan = &mut draft.plan;
         plan.inputs.push((plan.roles.len() as u32, index));
-        if kind.addition == Addition::Increases {
-            let most = plan
-                .counted
-                .entry(metric_of(name(series.labels)))
-                .or_default();
-            *most = most.max(series.events());
+        if kind.addition == Addition::Increases && series.events() > FIRST_EVENTS_MAX {
+            plan.large_counters.push(series.fingerprint);
         }
         Ok(())
     }

@@ -267,11 +267,11 @@ impl Target {
             .first_values
             .as_ref()
             .filter(|_| result.kind == BatchKind::Page);
-        let judgement = first_values.map(|all| all.judge(&new, result.time_ms));
-        let metrics = new
-            .iter()
-            .flat_map(|(plan, _)| plan.counted.keys().copied())
-            .collect();
+        let has_last = |fingerprint| {
+            let absent = self.absent.get(&fingerprint);
+            absent.is_some_and(|absent| absent.state.last.is_some())
+        };
+        let judgement = first_values.map(|all| all.judge(&new, has_last, result.time_ms));
         for (id, plan) in plans {
             self.attach(
                 id,
@@ -283,7 +283,7 @@ impl Target {
         }
         if let (Some(first_values), Some(_)) = (&mut self.first_values, judgement) {
             let series = self.groups.iter().map(|group| group.places.len()).sum();
-            first_values.note_page(result.time_ms, series, metrics);
+            first_values.note_page(result.time_ms, series);
         }
     }
 
@@ -300,7 +300,7 @@ impl Target {
         let mut group = Followed::new(id, plan, inputs);
         for place in 0..group.places.len() as u32 {
             let fingerprint = group.fingerprints[place as usize];
-            let mut unknown = Some((fingerprint, group.units[place as usize].metric));
+            let mut unknown = Some(fingerprint);
             if group.places[place as usize].role == Role::Ended {
                 let absent = self.absent.get(&fingerprint);
                 group.set_sent(place, absent.is_some_and(|absent| absent.state.is_sent));
@@ -315,9 +315,6 @@ impl Target {
             {
                 group.set_last(place, (time_ms, Last::Number(0.0)));
             }
-        }
-        if shared.budgets.limit.is_none() {
-            group.units = Box::default();
         }
         self.groups.push(group);
         self.revision += 1;

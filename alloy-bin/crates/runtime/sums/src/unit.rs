@@ -34,7 +34,7 @@ impl Unit {
 }
 
 /// Returns the hash of the metric that has a series with this name.
-pub(crate) fn metric_of(name: &str) -> u32 {
+fn metric_of(name: &str) -> u32 {
     let stem = ENDINGS.iter().find_map(|ending| name.strip_suffix(ending));
     crc32fast::hash(stem.unwrap_or(name).as_bytes()).max(UNKNOWN_METRIC + 1)
 }

@@ -284,6 +284,7 @@ fn endpoints(url: &str, said: &str, storage: &Path) -> Arc<Endpoints> {
         families: Families::default(),
         taken: Taken::default(),
         destination: String::new(),
+        paths: Vec::new(),
     })
 }
 

@@ -14,6 +14,8 @@ const MEMORY_MS: i64 = 300_000;
 pub(super) struct Unlisted {
     /// The time at which the last target with each URL has left the list, whichever member had it.
     urls: HashMap<Arc<str>, i64>,
+    /// The time at which a target that is still listed was added, by the hash of its URL.
+    added: HashMap<u64, i64>,
     own: HashMap<u64, LastRun>,
 }
 
@@ -32,8 +34,23 @@ impl Unlisted {
     pub(super) fn note_urls(&mut self, urls: Vec<Arc<str>>, now_ms: i64) {
         self.urls.retain(|_, at_ms| now_ms - *at_ms < MEMORY_MS);
         self.own.retain(|_, run| now_ms - run.ended_ms < MEMORY_MS);
-        self.urls.extend(urls.into_iter().map(|url| (url, now_ms)));
+        self.added.retain(|_, at_ms| now_ms - *at_ms < MEMORY_MS);
+        for url in urls {
+            self.added.remove(&hash_of(&url));
+            self.urls.insert(url, now_ms);
+        }
         self.urls.shrink_to_fit();
+        self.added.shrink_to_fit();
+    }
+
+    /// Notes the URLs of new targets. A target's new labels can be listed before its old ones go, so an earlier target with
+    /// the same URL counts as if it had left now.
+    pub(super) fn note_added(&mut self, urls: &[Arc<str>], now_ms: i64) {
+        let is_listed = |url: &&Arc<str>| self.added.contains_key(&hash_of(url));
+        let repeated = urls.iter().filter(is_listed);
+        self.urls.extend(repeated.map(|url| (url.clone(), now_ms)));
+        self.added
+            .extend(urls.iter().map(|url| (hash_of(url), now_ms)));
     }
 
     pub(super) fn has_urls(&self) -> bool {
@@ -61,9 +78,26 @@ impl Unlisted {
     }
 }
 
+fn hash_of(url: &str) -> u64 {
+    twox_hash::XxHash64::oneshot(0, url.as_bytes())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_second_target_with_a_listed_url_counts_from_its_addition() {
+        let mut unlisted = Unlisted::default();
+        unlisted.note_added(&["a".into(), "a".into(), "b".into()], 1000);
+        assert_eq!(unlisted.left_ms("a"), None, "they came together");
+        unlisted.note_urls(vec!["b".into()], 2000);
+        unlisted.note_added(&["a".into(), "b".into(), "c".into()], 3000);
+        assert_eq!(
+            ["a", "b", "c"].map(|url| unlisted.left_ms(url)),
+            [Some(3000), Some(2000), None]
+        );
+    }
 
     #[test]
     fn a_run_goes_on_only_with_its_own_last_slot_and_the_same_members() {

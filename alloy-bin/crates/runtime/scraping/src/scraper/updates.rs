@@ -132,6 +132,11 @@ impl Scraper {
         // The URLs are noted under the lock, because a new target with one of them can start at once.
         let urls = ended.values().map(|listed| listed.spec().name.clone());
         self.unlisted().note_urls(urls.collect(), crate::now_ms());
+        if current.has_sums() {
+            let listed = added.iter().filter_map(|key| current.listed(*key));
+            let urls = Vec::from_iter(listed.map(|listed| listed.spec().name.clone()));
+            self.unlisted().note_added(&urls, crate::now_ms());
+        }
         drop(current);
         self.additions().note(added.into_iter(), crate::now_ms());
         if let Some(copies) = &self.copies {

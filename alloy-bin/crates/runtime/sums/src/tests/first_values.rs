@@ -30,11 +30,11 @@ fn a_series_that_the_last_good_page_lacked_counts_from_zero() {
         for pod in ["1", "2"] {
             a.scrape(pod, OK);
             a.scrape(pod, between);
-            a.scrape(pod, &(with_errors(50_000) + "# TYPE new counter\nnew 3\n"));
+            a.scrape(pod, &(with_errors(5000) + "# TYPE new counter\nnew 3\n"));
         }
         assert_eq!(
             ["c/500/a", "new/a", "c/200/a"].map(|series| total(&mut a, series)),
-            ["100000", "6", "0"]
+            ["10000", "6", "0"]
         );
     }
 }
@@ -55,15 +55,50 @@ fn a_series_that_comes_back_or_has_its_own_time_causes_no_jump() {
 }
 
 #[test]
-fn the_metrics_of_a_collector_that_was_down_at_the_start_cause_no_jump() {
-    let mut a = Member::new("a", SUM);
-    a.scrape("1", OK);
-    let collector = "# TYPE queries counter\nqueries 8000000\n# TYPE errors counter\nerrors 37\n";
-    a.scrape("1", &(with_errors(2) + collector));
-    assert_eq!(
-        ["queries/a", "errors/a", "c/500/a"].map(|series| total(&mut a, series)),
-        ["0", "0", "2"]
-    );
+fn old_counters_that_were_missing_at_the_start_cause_no_jump() {
+    let small = "# TYPE errors counter\nerrors 37\n";
+    let of_new_metric = format!("{OK}# TYPE queries counter\nqueries 8000000\n");
+    for (page, large) in [
+        (of_new_metric, "queries/a"),
+        (with_errors(8_000_000), "c/500/a"),
+    ] {
+        let mut a = Member::new("a", SUM);
+        a.scrape("1", OK);
+        a.scrape("1", &(page + small));
+        assert_eq!(
+            [large, "errors/a"].map(|series| total(&mut a, series)),
+            ["0", "0"]
+        );
+    }
+}
+
+#[test]
+fn a_large_counter_that_goes_on_hides_no_first_value() {
+    for between in [with_errors(8_000_000), DOWN.to_owned()] {
+        let mut a = Member::new("a", SUM);
+        a.scrape("1", &with_errors(8_000_000));
+        a.scrape("1", &between);
+        a.scrape("1", &(with_errors(8_000_001) + "c{code=\"404\"} 3\n"));
+        assert_eq!(
+            ["c/500/a", "c/404/a"].map(|series| total(&mut a, series)),
+            ["1", "3"]
+        );
+    }
+}
+
+#[test]
+fn the_old_counters_of_a_new_exporter_cause_no_jump() {
+    for (more, expected) in [
+        ("app_build_info 1\n", "40"),
+        ("node_exporter_build_info 1\n", "0"),
+        ("# TYPE bytes counter\nbytes 5000000000\n", "0"),
+    ] {
+        let mut a = Member::new("a", SUM);
+        a.start("1", None, Arrival::New);
+        a.time_ms += 15_000;
+        a.scrape("1", &(of_process(a.time_ms - 1000) + more));
+        assert_eq!(total(&mut a, "c/a"), expected, "{more}");
+    }
 }
 
 #[test]
