@@ -56,7 +56,9 @@ def pause_store(seconds):
 
 def ratios(window_s, since, until):
     """Returns the ratios of the services that have had one unbroken part, and those of the others."""
-    parts = f"resets(requests_total:sum[{int(until - since) + window_s}s])"
+    # A new part begins up to one interval after the old one has ended.
+    range_s = int(until - since) + window_s + int(OPTIONS.interval)
+    parts = f"resets(requests_total:sum[{range_s}s])"
     whole = STORE.query(f"sum by (service) ({parts} + 1) == 1", time=until)
     stayed = {row["metric"]["service"] for row in whole}
     summed, raw = (
