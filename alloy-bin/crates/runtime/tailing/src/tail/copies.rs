@@ -23,9 +23,6 @@ use crate::{Fingerprint, Position};
 /// The wait of a copy with a rotated name for the truncation of its original. logrotate syncs the copy in between.
 const TRUNCATION_WAIT: Duration = Duration::from_secs(60);
 
-/// The wait of a quiet original for its copy, during which the lines of the next file wait, too.
-const COPY_WAIT: Duration = Duration::from_secs(30);
-
 /// The wait for the last position of an original that was truncated or deleted. Its tail may wait for the receivers.
 const READER_WAIT: Duration = Duration::from_secs(300);
 
@@ -84,11 +81,9 @@ impl Tail {
         wait.is_some_and(|wait| !wait.is_over)
     }
 
-    /// Returns true if `renamecopy` is copying the open file. The tail stays in it meanwhile, so that its end is noticed
-    /// after the copy was written, and has all late lines.
-    pub(super) fn waits_for_copy(&self, now: Instant, inode: u64) -> bool {
-        now.duration_since(self.quiet_since) < COPY_WAIT
-            && leads_to(&while_copied(&self.claims.path), inode)
+    /// Returns true if the file has the name under which `renamecopy` copies it.
+    pub(super) fn is_being_copied(&self, inode: u64) -> bool {
+        leads_to(&while_copied(&self.claims.path), inode)
     }
 
     /// Gives a file of which nothing was offered the position of its original, or lets it wait for that.
@@ -331,10 +326,9 @@ impl Naming {
         if is_certain(name) || is_certain(stem) {
             return Some(Naming::Certain);
         }
-        let (stem, number) = stem.rsplit_once('.')?;
-        let is_numbered = !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit());
-        (is_numbered && of_original.rsplit_once('.') == Some((stem, extension)))
-            .then_some(Naming::Likely)
+        // logrotate gives each new copy the number 1.
+        let stem = stem.strip_suffix(".1")?;
+        (of_original.rsplit_once('.') == Some((stem, extension))).then_some(Naming::Likely)
     }
 }
 
@@ -363,6 +357,7 @@ mod tests {
         );
         check("/a/app.1.log", "/a/app.log", Some(Naming::Likely));
         check("/a/app.2.log", "/a/app.1.log", None);
+        check("/a/app.2.log", "/a/app.log", None);
         check("/a/app.x.log", "/a/app.log", None);
         check("/a/old/app.log", "/a/app.log", None);
         check("/b/app.log.1", "/a/app.log", None);

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use tokio::time::Instant;
 
 use super::pending::EmptyFiles;
-use super::{Begin, Open, Reading, State, Tail};
+use super::{Begin, Open, ROTATION_GRACE, Reading, State, Tail};
 use crate::content::Opened;
 use crate::disk;
 use crate::follower::{Follower, Growth};
@@ -124,10 +124,12 @@ impl Tail {
         if seen.is_some_and(|seen| seen.identity == position.identity) {
             return Ok(false);
         }
-        if self.waits_for_copy(now, position.identity.inode) {
-            return Ok(false);
+        // A copy must be older than the end of its original. So that end is noted as late as possible, but no line waits for it.
+        let is_leaving = seen.is_some_and(|seen| seen.size > 0)
+            && now.duration_since(self.quiet_since) >= ROTATION_GRACE;
+        if is_leaving || !self.is_being_copied(position.identity.inode) {
+            self.claims.note_end(position);
         }
-        self.claims.note_end(position);
         let Some(seen) = seen else {
             return Ok(false);
         };

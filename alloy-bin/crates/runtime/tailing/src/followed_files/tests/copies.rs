@@ -309,7 +309,7 @@ async fn renamecopy_within_a_glob_doubles_nothing() {
     for copy_s in [0, 5] {
         let (world, running) = World::with_original(&text(0..200)).await;
         world.rename("logs/app.log", "logs/app.log.tmp");
-        world.append("logs/app.log", &text(210..220));
+        world.append("logs/app.log", "");
         pass(copy_s).await;
         world.append("logs/app.log.tmp", &text(200..210));
         next_tick();
@@ -318,17 +318,19 @@ async fn renamecopy_within_a_glob_doubles_nothing() {
         next_tick();
         world.append("logs/app.log.1", &text(150..210));
         world.remove("logs/app.log.tmp");
+        world.append("logs/app.log", &text(210..220));
         world.assert_all(running, &text(0..220)).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_file_that_is_never_copied_holds_up_the_next_one_for_half_a_minute() {
+async fn a_file_that_is_never_copied_does_not_hold_up_the_next_one() {
     let (world, running) = World::with_original(&text(0..200)).await;
     world.rename("logs/app.log", "logs/app.log.tmp");
     world.append("logs/app.log", &text(200..210));
-    pass(35).await;
+    pass(3).await;
     assert_eq!(world.receiver.lines().len(), 210);
+    world.truncate();
     world.assert_all(running, &text(0..210)).await;
 }
 
@@ -357,6 +359,7 @@ async fn a_number_before_the_extension_marks_only_a_long_and_later_file_as_a_cop
     for (lines, name, times) in [
         (200, "logs/app.1.log", 1),
         (3, "logs/app.1.log", 2),
+        (200, "logs/app.2.log", 2),
         (200, "logs/app-1.log", 2),
     ] {
         let (world, running) = World::with_original(&text(0..lines)).await;
