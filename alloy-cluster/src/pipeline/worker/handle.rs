@@ -59,7 +59,7 @@ impl<T> Default for Removed<T> {
 pub struct KeyReport {
     /// The member that owns the key in this member's view.
     pub owner: Option<NodeName>,
-    /// What this member does for the key.
+    /// The work that this member does for the key.
     pub activity: Activity,
     /// The age of the oldest undelivered record that a pipeline has appended for the key since this process has started, or
     /// zero. Rows that the job has not read yet do not count.

@@ -31,7 +31,7 @@ pub(crate) struct Budget {
 pub(crate) struct Lender {
     pub(crate) run: u64,
     pub(crate) whole: Demand,
-    /// Its largest metric that is incomplete and has room.
+    /// The largest metric of the target that is incomplete and has room.
     pub(crate) metric: Demand,
 }
 
