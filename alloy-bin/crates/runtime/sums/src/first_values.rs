@@ -2,9 +2,10 @@
 //!
 //! | the counter | its first value |
 //! | --- | --- |
-//! | is of a process that has started since anybody can have counted for the target, and is no exporter | counts |
+//! | is of a process that has started since anybody can have counted for the target | counts |
 //! | was not on the last good page of this run, nor on an earlier one | counts |
 //! | comes on a page where any first value is large | does not: these counters are probably old |
+//! | comes from an exporter | does not: it shows the counters of another system, and only while it reaches them |
 //! | is on the first page of a run, or has a timestamp of its own | does not |
 
 use crate::plan::Plan;
@@ -24,6 +25,8 @@ pub(crate) struct FirstValues {
     uncounted_since_ms: i64,
     /// True if nobody but this run has scraped the target since its last good page.
     has_last_page: bool,
+    /// True once a page has been an exporter's. Later pages are judged only by their groups that have changed.
+    is_exporter: bool,
     /// The fingerprints of series whose values are forgotten. The newer generation comes first.
     gone: [ByHash<()>; 2],
     gone_max: usize,
@@ -34,6 +37,7 @@ pub(crate) struct FirstValues {
 pub(crate) struct Judgement {
     scrape_ms: i64,
     is_new_process: bool,
+    is_exporter: bool,
     are_first_values_small: bool,
 }
 
@@ -42,6 +46,7 @@ impl FirstValues {
         FirstValues {
             uncounted_since_ms,
             has_last_page: false,
+            is_exporter: false,
             gone: Default::default(),
             gone_max: GONE_MIN,
         }
@@ -68,8 +73,8 @@ impl FirstValues {
         Judgement {
             scrape_ms,
             is_new_process: !starts_ms.is_empty()
-                && groups.iter().all(|(plan, _)| !plan.is_exporter)
                 && starts_ms.iter().all(|one| recent_ms.contains(one)),
+            is_exporter: self.is_exporter || groups.iter().any(|(plan, _)| plan.is_exporter),
             are_first_values_small,
         }
     }
@@ -85,12 +90,14 @@ impl FirstValues {
         };
         time_ms == page.scrape_ms
             && page.are_first_values_small
+            && !page.is_exporter
             && (page.is_new_process || unknown.is_some_and(is_new))
     }
 
     /// Notes a good page with so many series.
-    pub(crate) fn note_page(&mut self, scrape_ms: i64, series: usize) {
-        (self.uncounted_since_ms, self.has_last_page) = (scrape_ms, true);
+    pub(crate) fn note_page(&mut self, page: Judgement, series: usize) {
+        (self.uncounted_since_ms, self.has_last_page) = (page.scrape_ms, true);
+        self.is_exporter = page.is_exporter;
         self.gone_max = self.gone_max.max(series);
     }
 

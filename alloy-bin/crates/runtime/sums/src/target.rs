@@ -281,9 +281,9 @@ impl Target {
                 shared,
             );
         }
-        if let (Some(first_values), Some(_)) = (&mut self.first_values, judgement) {
+        if let (Some(first_values), Some(page)) = (&mut self.first_values, judgement) {
             let series = self.groups.iter().map(|group| group.places.len()).sum();
-            first_values.note_page(result.time_ms, series);
+            first_values.note_page(page, series);
         }
     }
 
