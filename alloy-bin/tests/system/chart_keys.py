@@ -195,6 +195,20 @@ def the_same_values_give_the_same_pods(release: Installation) -> None:
         release.helm("uninstall")
 
 
+def an_older_agent_gets_a_file_of_keys_only_if_it_exists(release: Installation) -> None:
+    older = "--set=image.tag=0.5.0"
+    same("keys-file" in release.helm("template", CLUSTER, older), False)
+    release.install(CLUSTER, NO_KEY, older)
+    release.helm("upgrade", CLUSTER, older)
+    same("keys-file" in release.helm("get manifest"), False)
+    release.helm("uninstall")
+    release.install(CLUSTER, older)
+    key = release.expect_key()
+    for arguments in ([older], []):
+        release.helm("upgrade", CLUSTER, *arguments)
+        same(release.keys(), key)
+
+
 def each_upgrade_warns_of_a_lost_key(release: Installation) -> None:
     warning = f"WARNING: the Secret {SECRET}"
     release.install(CLUSTER)
@@ -282,6 +296,7 @@ CHECKS: list[Callable[[Installation], None]] = [
     the_handover_gets_a_key_unless_it_is_older,
     renderings_and_dry_runs_store_no_key,
     the_same_values_give_the_same_pods,
+    an_older_agent_gets_a_file_of_keys_only_if_it_exists,
     each_upgrade_warns_of_a_lost_key,
     pruning_keeps_the_key,
     own_keys_and_other_clusters_get_no_key,

@@ -14,12 +14,27 @@
 {{- include "alloy.fullname" . }}-member-keys
 {{- end }}
 
-{{- /* "true" if the pods mount the generated Secret. They do so whether it exists or not, and use its key if it does.
-
-       IMPORTANT: this must depend only on the values. Otherwise `helm template` and `helm upgrade` give different pods, which form two clusters. */}}
-{{- define "alloy.mountsGeneratedSecret" -}}
+{{- /* "true" unless the values exclude a generated key. */}}
+{{- define "alloy.allowsGeneratedKey" -}}
 {{- /* `helm upgrade --reuse-values` leaves out a value that the last chart did not have. */}}
 {{- if and (include "alloy.hasMembers" .) (not (include "alloy.hasOwnKeys" .)) (ne (toString .Values.alloy.clustering.keysSecret.generate) "false") }}true{{ end -}}
+{{- end }}
+
+{{- /* "true" if the image's tag names an agent before 0.6.0, which does not start while its file of keys is missing. */}}
+{{- define "alloy.needsKeysFile" -}}
+{{- if regexMatch `:v?0\.[1-5]\.\d+(-[a-z]+)?$` (include "alloy.image" .) }}true{{ end -}}
+{{- end }}
+
+{{- /* "true" if the pods mount the generated Secret. They do so whether it exists or not, and use its key if it does.
+
+       IMPORTANT: this must depend only on the values. Otherwise `helm template` and `helm upgrade` give different pods, which form two clusters.
+       Older agents are the exception: they get the mount only if they have a key, as with their own chart. */}}
+{{- define "alloy.mountsGeneratedSecret" -}}
+{{- if not (include "alloy.needsKeysFile" .) -}}
+  {{- include "alloy.allowsGeneratedKey" . -}}
+{{- else if has (include "alloy.generatedKey" .) (list "new" "kept" "lost") -}}
+  true
+{{- end -}}
 {{- end }}
 
 {{- /* The path of the keys that the chart mounts, or nothing. */}}
@@ -45,7 +60,7 @@
 {{- define "alloy.generatedKey" }}{{ include "alloy.cached" (list . "alloy.chooseGeneratedKey") }}{{ end }}
 {{- define "alloy.chooseGeneratedKey" -}}
 {{- $clustering := .Values.alloy.clustering -}}
-{{- if include "alloy.mountsGeneratedSecret" . -}}
+{{- if include "alloy.allowsGeneratedKey" . -}}
   {{- $name := include "alloy.fullname" . -}}
   {{- $serviceName := empty $clustering.enabled | ternary (print $name "-handover") (include "alloy.clusterService" .) -}}
   {{- $service := include "alloy.existing" (list . "v1" "Service" $serviceName) | fromJson -}}
