@@ -119,6 +119,7 @@ def read_options() -> None:
     # Prometheus begins to scrape 5 s after its start, and the longest interval of the mix is 30 s.
     add("--mix-warm", type=positive, default=37, help="seconds before the mix is measured (37)")
     add("--outage", type=positive, default=600, help="seconds of the outage in catch-up (600)")
+    add("--errors", type=percent, default=0, help="percent of requests that a far store fails (0)")
     add("--jobs", type=positive, default=1, help="scenarios that run at the same time")
     add("--result", type=pathlib.Path, help=argparse.SUPPRESS)
     parser.parse_args(namespace=OPTIONS)
@@ -139,6 +140,12 @@ def read_options() -> None:
 def version(path: str) -> str:
     said = subprocess.check_output([path, "--version"], stderr=subprocess.STDOUT, text=True)
     return said.partition("\n")[0].partition(" (")[0]
+
+
+def percent(text: str) -> int:
+    if not text.isdecimal() or int(text) >= 100:
+        raise argparse.ArgumentTypeError(f"{text} is no whole number from 0 to 99")
+    return int(text)
 
 
 def positive(text: str) -> int:

@@ -2,7 +2,8 @@
 
 It decompresses each request and counts its series, but it decodes only the probes of `pages.py`.
 A far store takes in a request at a random moment of its delay. So two requests with samples of the
-same series overtake each other if they are sent together.
+same series overtake each other if they are sent together. With `--errors`, it answers 503 to that
+many requests of a hundred.
 """
 
 import dataclasses
@@ -14,6 +15,7 @@ import threading
 import time
 
 import cramjam  # type: ignore[import-not-found]
+from lib import OPTIONS
 from lib.servers import Quiet, serve
 
 from .pages import SERIES_PER_PROBE, Page
@@ -50,7 +52,8 @@ class Store:
                 body, due = self.body(), time.monotonic() + delay_s
                 store.count_request(1)
                 time.sleep(random.uniform(0, 0.9 * delay_s))
-                is_taken = not store.is_away
+                is_failing = delay_s > 0 and random.randrange(100) < OPTIONS.errors
+                is_taken = not (store.is_away or is_failing)
                 if is_taken:
                     store.take(unsnap(body))
                 time.sleep(max(0, due - time.monotonic()))
