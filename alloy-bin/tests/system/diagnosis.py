@@ -16,7 +16,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
-from lib import FOLDER, OPTIONS, Agent, cluster, fail, main, members_agree, say, start
+from lib import FOLDER, OPTIONS, Agent, cluster, fail, main, members_agree, say, start, wait_until
 from lib.received import Writer
 from lib.servers import Quiet, make_certificate, serve
 
@@ -210,6 +210,8 @@ def test() -> None:
     serve(Site, PLAIN)
     serve(Site, TLS, certificate=make_certificate(FOLDER / "site.pem"))
     check_faults()
+    if OPTIONS.only in "the kernel has no inotify watches":
+        check_lack_of_watches()
     if OPTIONS.only in "rolling restart":
         check_rolling_restart()
 
@@ -245,6 +247,39 @@ def check_faults() -> None:
                 for agent, fault in waiting.items()
             )
         )
+
+
+def check_lack_of_watches() -> None:
+    """Each agent gets a user namespace, whose limits hold only for it. A file in a tmpfs is watched."""
+    folder = FOLDER / "memory"
+    folder.mkdir()
+    subprocess.run(["mount", "--types=tmpfs", "tmpfs", folder], check=True)
+    (folder / "lines").write_text("a\n")
+    for limit, sysctl in (("watches", "max_user_watches"), ("instances", "max_user_instances")):
+        wrapper = FOLDER / f"without-{limit}"
+        script = f'echo 0 >/proc/sys/user/max_inotify_{limit} && exec "$@"'
+        wrapper.write_text(
+            f"#!/bin/sh\nexec unshare --map-root-user sh -c '{script}' sh {OPTIONS.alloy} \"$@\"\n"
+        )
+        wrapper.chmod(0o755)
+        agent = Agent(f"no-{limit}", read("memory/lines"))
+        agent.program = str(wrapper)
+        start(agent)
+        expect_words(agent, sysctl)
+        with (folder / "lines").open("a") as file:
+            file.write("b\n")
+        expect_lines(agent, len((folder / "lines").read_text().splitlines()))
+        say(f"no inotify {limit}: the doctor names {sysctl}, and a new line arrives")
+        agent.kill()
+
+
+def expect_words(agent: Agent, words: str) -> None:
+    wait_until(f"the doctor says {words}", lambda: words in ask(agent, "doctor").stdout)
+
+
+def expect_lines(agent: Agent, count: int) -> None:
+    sent = "loki_write_sent_entries_total"
+    wait_until(f"{count} lines are sent", lambda: agent.total(sent) == count)
 
 
 def check_rolling_restart() -> None:
