@@ -11,6 +11,7 @@ import time
 
 from lib import Agent, Program, Prometheus, fail, main, need, say, start, wait_until
 
+CATCH_UP_S = 60
 SINK, SOURCE = (
     Prometheus("sink", port=9091),
     Prometheus(
@@ -55,9 +56,10 @@ def test() -> None:
         RECEIVER.launch()
     ended = time.time()
     wait_until("what came during the kills has arrived", lambda: newest() > ended + 1)
-    time.sleep(5)
-    theirs, ours = (samples(program, begun, ended) for program in (SOURCE, SINK))
-    wrong = [key for key in theirs if theirs[key] != ours.get(key)]
+    # The sink refuses a request that repeats samples. While the agent searches for them, other series are behind `up`.
+    theirs, deadline = samples(SOURCE, begun, ended), time.monotonic() + CATCH_UP_S
+    while (wrong := differences(theirs, begun, ended)) and time.monotonic() < deadline:
+        time.sleep(2)
     refused = SOURCE.total("prometheus_remote_storage_samples_failed_total")
     say(
         f"remote write {version}: {len(theirs)} samples of {len({key[0] for key in theirs})} series in {ended - begun:.0f} s, while the agent was killed "
@@ -65,6 +67,14 @@ def test() -> None:
     )
     if wrong or refused or len(theirs) < 5000:
         fail(f"the samples are not the same, such as {sorted(wrong)[:3]}")
+
+
+def differences(
+    theirs: dict[tuple[str, float], str], begun: float, ended: float
+) -> list[tuple[str, float]]:
+    """Returns the samples that the sink lacks, or has with another value."""
+    ours = samples(SINK, begun, ended)
+    return [key for key in theirs if theirs[key] != ours.get(key)]
 
 
 def newest() -> float:
