@@ -83,6 +83,11 @@ def check(event, window, since, until):
     is_bounded = window >= GUIDE_WINDOW and event != "a kill"
     if is_bounded and any(abs(ratio - 1) > 0.1 for ratio in moved):
         faults.append(f"{event}: a service that has moved is off by more than 10 %")
+    slowest = STORE.query(f"max(max_over_time(scrape_duration_seconds[{int(until - since)}s]))")
+    if faults and (seconds := float(slowest[0]["value"][1])) > int(OPTIONS.interval) / 10:
+        faults.append(
+            f"a scrape took {seconds:.1f} s, so this machine may be too busy for the test"
+        )
     return faults
 
 
