@@ -1,5 +1,5 @@
 //! The checks of the documentation that only read text: links lead somewhere, the book has every page, examples are
-//! well-formed, each argument has a meaning, and the code has the quoted messages.
+//! well-formed, each argument has a meaning and a default, and the code has the quoted messages.
 //! `alloy-bin/tests/docs.rs` has the checks that need the agent.
 
 use std::collections::BTreeSet;
@@ -276,7 +276,12 @@ fn a_row_without_a_meaning_is_found() {
         let findings = rows_without_meaning(&Page::new("page.md", &format!("{head}{row}\n")));
         assert_eq!(findings.len(), count, "{row}: {findings:?}");
     };
-    check(ARGUMENTS, "| `url` | string | the server | |", 0);
+    check(ARGUMENTS, "| `url` | string | the server | none |", 0);
+    check(ARGUMENTS, "| `url` | string | the server | |", 1);
+    check(ARGUMENTS, "| `unit` | string | `s` or `ms` | `s` |", 1);
+    check(ARGUMENTS, "| `unit` | string | time: `s`, `ms` | `s` |", 0);
+    check(ARGUMENTS, "| `url` | string | as above | none |", 1);
+    check(ARGUMENTS, "| `url` | string | see `grpc` | none |", 1);
     check(ARGUMENTS, "| `url` | string | | required |", 1);
     check(ARGUMENTS, "| `url` | string | - | required |", 1);
     check(ARGUMENTS, "| `url` | string | As in Alloy. | required |", 1);
@@ -288,7 +293,7 @@ fn a_row_without_a_meaning_is_found() {
     check(&format!("{ARGUMENTS}\n{OTHER}"), "| `job` | |", 0);
 }
 
-/// Returns a finding for each row that explains nothing, in the tables that have a column `default`.
+/// Returns a finding for each row without a meaning or a default, in the tables that have a column `default`.
 fn rows_without_meaning(page: &Page) -> Vec<String> {
     let mut findings = Vec::new();
     let mut titles: Vec<String> = Vec::new();
@@ -298,26 +303,34 @@ fn rows_without_meaning(page: &Page) -> Vec<String> {
             titles = cells;
             continue;
         }
-        if cells[0].starts_with("---") || !titles.iter().any(|title| title == "default") {
+        let column = |name: &str| titles.iter().position(|title| title == name);
+        let Some(default) = column("default") else {
+            continue;
+        };
+        if cells[0].starts_with("---") {
             continue;
         }
-        let column = titles.iter().position(|title| title == "meaning");
         let is_whole = cells.len() == titles.len();
-        if !column.is_some_and(|column| is_whole && is_a_meaning(&cells[column])) {
+        if !column("meaning").is_some_and(|meaning| is_whole && is_a_meaning(&cells[meaning])) {
             findings.push(format!("{}:{line}: {} has no meaning", page.path, cells[0]));
+        } else if cells[default].is_empty() {
+            findings.push(format!("{}:{line}: {} has no default", page.path, cells[0]));
         }
     }
     findings
 }
 
-/// Returns false for an empty cell, and for one that only points to the manual of another product.
+/// Returns false for a cell that is empty, only lists values, or begins by pointing elsewhere.
 fn is_a_meaning(cell: &str) -> bool {
-    let cell = cell.trim_end_matches('.').to_lowercase();
-    let products = ["alloy", "grafana alloy", "prometheus", "the collector"];
-    let only_points = cell
-        .strip_prefix("as in ")
-        .is_some_and(|product| products.contains(&product));
-    cell.contains(char::is_alphanumeric) && !only_points
+    let cell = cell.to_lowercase();
+    let points = ["as in ", "as above", "see "]
+        .iter()
+        .any(|start| cell.starts_with(start));
+    let outside_backticks = cell.split('`').step_by(2);
+    let has_words = outside_backticks
+        .flat_map(|text| text.split(|c: char| !c.is_alphabetic()))
+        .any(|word| !matches!(word, "" | "or" | "and"));
+    has_words && !points
 }
 
 /// Returns the cells of a table's row, or none for another line. `\|` is no border.
