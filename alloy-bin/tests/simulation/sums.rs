@@ -48,6 +48,7 @@ impl Simulation for Sums {
         violations.extend(check_gauges(&stored, schedule, has_failure));
         if !has_failure {
             violations.extend(check_parts(&stored, &world));
+            violations.extend(check_spacing(&stored));
         }
         let verdict = Verdict {
             violations,
@@ -170,6 +171,19 @@ fn check_parts(stored: &Stored<'_>, world: &World) -> Vec<String> {
     let refused = refused.find(|(_, sample)| sample.series.part.is_some());
     violations.extend(refused.map(|refused| format!("Refused: {refused:?}")));
     violations
+}
+
+/// Demands that a counter has further samples only where it begins and ends, because they make `rate()` too low.
+fn check_spacing(stored: &Stored<'_>) -> Option<String> {
+    let mut counters = stored.iter();
+    counters.find_map(|(series, samples)| {
+        let runs = samples.split(|sample| sample.value().is_none());
+        let inner = runs.filter_map(|run| run.get(2..run.len().saturating_sub(1)));
+        let mut pairs = inner.flat_map(|run| run.windows(2));
+        let close = pairs.find(|pair| pair[1].time_ms - pair[0].time_ms < SLOT_MS as i64 * 9 / 10);
+        let close = close.filter(|_| series.name == "answer:sum")?;
+        Some(format!("ExtraSample: {close:?}"))
+    })
 }
 
 /// Returns the increases of the chosen series, as PromQL counts them.
