@@ -1,5 +1,5 @@
-//! The documentation beside the code: arguments on the pages are those that the code reads, examples are valid, commands
-//! are commands. `tidy/manual.rs` has the checks that need no agent.
+//! The documentation beside the code: arguments on the pages are those that the code reads, each flag has a row, examples
+//! are valid, commands are commands. `tidy/manual.rs` has the checks that need no agent.
 //!
 //! What no test can run says so in front of its block: `<!-- test: not run, REASON -->`. With `<!-- test: run -->` it is run in
 //! an empty folder. Pages that `alloy-bin/tests/system/walkthrough.py` names are run there from their first command to the last.
@@ -8,6 +8,8 @@
 mod arguments;
 #[path = "docs/examples.rs"]
 mod examples;
+#[path = "docs/flags.rs"]
+mod flags;
 
 use alloy_bin::components::registrations;
 use alloy_bin::config::{Asked, AskedBody, Body, Decode, What, asked};
