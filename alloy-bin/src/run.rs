@@ -261,7 +261,7 @@ async fn serve(mut flags: RunFlags, mut more: MoreFlags) -> anyhow::Result<ExitC
         })
     });
 
-    let looking = supervise("looking for logs without an endpoint", move || {
+    let looking = supervise("looking for WALs without an endpoint", move || {
         unowned_logs.clone().follow()
     });
     let losses = Arc::new(server::SavedLosses::open(&flags.storage));
@@ -277,7 +277,7 @@ async fn serve(mut flags: RunFlags, mut more: MoreFlags) -> anyhow::Result<ExitC
         move || tell_repeats(logs.clone())
     });
     #[cfg(feature = "ui")]
-    let lag = supervise("recording the lag of the logs", {
+    let lag = supervise("recording the lag of the WALs", {
         let state = state.clone();
         move || {
             let state = state.clone();
@@ -332,7 +332,7 @@ async fn serve(mut flags: RunFlags, mut more: MoreFlags) -> anyhow::Result<ExitC
     let mut undelivered_records = None;
     let handing_over = async {
         if !ownership.hand_over(HAND_OVER_PATIENCE).await {
-            tracing::warn!(patience = ?HAND_OVER_PATIENCE, "not all keys were claimed in time; the others take them over from the copies");
+            tracing::warn!(patience = ?HAND_OVER_PATIENCE, "the other members have not claimed all targets and files in time; they continue as after a crash");
         }
         stop_graph.cancel();
         ended(running).await;

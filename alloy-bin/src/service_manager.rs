@@ -44,7 +44,7 @@ impl ServiceManager {
         let status = match reload.await {
             Ok(()) => "the configuration was loaded",
             Err(_) => {
-                "the new configuration does not run, the old one goes on; the agent's log says why"
+                "the new configuration does not run, and the old one stays in use; the agent's log says why"
             }
         };
         self.tell(&format!("READY=1\nSTATUS={status}"));

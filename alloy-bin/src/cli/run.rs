@@ -80,7 +80,7 @@ pub struct RunFlags {
         default_value = "data-alloy/"
     )]
     pub storage: PathBuf,
-    /// The space for the write-ahead logs of all endpoints together, as a size or a share of the file system such as 80%. Logs
+    /// The space for the write-ahead logs of all endpoints together, as a size or a share of the file system such as 80%. WALs
     /// without their own `max_bytes` share it equally [default: 4GiB each].
     #[arg(long = "storage.max-size", value_name = "SIZE|PERCENT")]
     pub max_size: Option<MaxSize>,
@@ -193,7 +193,7 @@ pub(crate) struct MoreFlags {
     /// Copy the backlog of each WAL to another member, which delivers it if this member dies.
     #[arg(long = "cluster.backlog-copies", num_args = 0..=1, default_value_t = true, default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
     pub(crate) backlog_copies: bool,
-    /// The time from SIGTERM in which a member sends its logs or hands them to other members.
+    /// The time from SIGTERM in which a member sends its WALs or hands them to other members.
     #[arg(long = "cluster.leave-timeout", value_name = "DURATION", default_value = "25s", value_parser = duration)]
     pub(crate) leave_timeout: Duration,
     /// The memory for the data that receivers and scrapes read, decompress and pass on [default: half of the container's limit

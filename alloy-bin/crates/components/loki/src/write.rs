@@ -276,7 +276,7 @@ impl Sink for Endpoints {
                     counter("loki_write_dropped_entries_total") = metrics.rejected_items,
                     /// Lines sent again after an error that may pass.
                     counter("loki_write_batch_retries_total") = metrics.retried_items,
-                    /// Lines taken into the log.
+                    /// Lines written to the WAL.
                     counter("alloy_loki_write_accepted_entries_total") = metrics.accepted_items,
                     /// Bytes of lines that the endpoint refused for good.
                     counter("loki_write_dropped_bytes_total", reason = "ingester_error") = metrics.rejected_bytes,

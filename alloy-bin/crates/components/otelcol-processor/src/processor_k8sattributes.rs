@@ -216,7 +216,7 @@ impl ProcessorK8sattributes {
             component_id = &*self.stage.id,
             reason,
             refuses = self.settings.must_wait,
-            "the pods are not known"
+            "cannot get the pods from the Kubernetes API, so their attributes cannot be added"
         );
         if self.settings.must_wait {
             self.stage.objects.refuse(reason);

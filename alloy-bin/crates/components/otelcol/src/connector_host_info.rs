@@ -143,7 +143,7 @@ impl ConnectorHostInfo {
             now_ns as u64,
         );
         if let Err(error) = self.hosts.now().1.offer(&batch).await {
-            tracing::warn!(problem = false, component_id = &*self.id, %error, hosts = seen.len(), "the hosts are sent later");
+            tracing::warn!(problem = false, component_id = &*self.id, %error, hosts = seen.len(), "cannot send the metric of the hosts; trying again at the next flush");
             self.hosts.seen().extend(seen);
         }
     }

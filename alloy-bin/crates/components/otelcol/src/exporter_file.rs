@@ -215,7 +215,7 @@ impl Component for ExporterFile {
             .unwrap_or_else(PoisonError::into_inner)
             .begin()
         {
-            tracing::warn!(component_id = &*self.writer.id, %error, "a file cannot be emptied");
+            tracing::warn!(component_id = &*self.writer.id, %error, "cannot truncate the output file");
         }
         stop.cancelled().await;
         self.writer.durable().await;
@@ -254,7 +254,7 @@ impl Consumer<OtlpBatch> for Writer {
                 .sync_data()
         };
         if let Ok(Err(error)) = tokio::task::spawn_blocking(sync).await {
-            tracing::warn!(component_id = &*self.id, %error, "a file cannot be synced");
+            tracing::warn!(component_id = &*self.id, %error, "cannot sync the output file");
         }
     }
 }

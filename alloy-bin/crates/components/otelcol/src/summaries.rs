@@ -73,7 +73,7 @@ impl Summaries {
             };
             // This may run in the task of a sender of spans, whose attempt does not apply to these metrics.
             if let Err(error) = Attempt::Repeatable.scope(output.offer(&next)).await {
-                tracing::warn!(problem = false, component_id = id, %error, "metrics of spans are sent later");
+                tracing::warn!(problem = false, component_id = id, %error, "cannot send the metrics of spans; they are kept and sent later");
                 return;
             }
             self.waiting

@@ -325,7 +325,7 @@ impl Sink for Endpoints {
             let is_fallback = (state.message == Message::Second).then(|| !outbox.wants_newer());
             outbox.collect_as(page, &labels, "alloy_remote_write_samples_rejected_total", |page, metrics| {
                 write_metrics! { page,
-                    /// Samples taken into the log.
+                    /// Samples written to the WAL.
                     counter("prometheus_remote_storage_samples_in_total") = metrics.accepted_items,
                     /// Samples that the endpoint has acknowledged.
                     counter("prometheus_remote_storage_samples_total") = metrics.sent_items,
@@ -333,7 +333,7 @@ impl Sink for Endpoints {
                     counter("prometheus_remote_storage_samples_failed_total") = metrics.rejected_items,
                     /// Samples sent again after an error that may pass.
                     counter("prometheus_remote_storage_samples_retried_total") = metrics.retried_items,
-                    /// Samples not taken because the log had no room, or not sent because of sample_age_limit.
+                    /// Samples refused because the WAL had no room, or not sent because of sample_age_limit.
                     counter("prometheus_remote_storage_samples_dropped_total", reason = ["log_full", "too_old"]) =
                         [metrics.not_taken_items(), metrics.expired_items.load(Ordering::Relaxed)],
                     /// Families that were described to the endpoint apart from samples.
@@ -344,7 +344,7 @@ impl Sink for Endpoints {
                     counter("prometheus_remote_storage_bytes_total") = metrics.sent_bytes,
                     /// Bytes of requests with metadata alone: none, prometheus_remote_storage_bytes_total has all.
                     counter("prometheus_remote_storage_metadata_bytes_total") = 0_u64,
-                    /// Newest timestamp taken into the log.
+                    /// Newest timestamp written to the WAL.
                     gauge("prometheus_remote_storage_highest_timestamp_in_seconds") =
                         seconds(&metrics.newest_accepted_ms),
                     /// Newest timestamp that the endpoint has acknowledged.

@@ -180,7 +180,7 @@ impl Sink for Endpoints {
                     counter("pyroscope_write_dropped_bytes_total") = metrics.rejected_bytes,
                     /// Profiles sent again after an error that may pass.
                     counter("pyroscope_write_retries_total") = metrics.retried_items,
-                    /// Profiles taken into the log.
+                    /// Profiles written to the WAL.
                     counter("alloy_pyroscope_write_accepted_profiles_total") = metrics.accepted_items,
                     /// Time of one request.
                     histogram("pyroscope_write_latency", type = "push_downstream") = metrics.request_seconds,

@@ -477,19 +477,19 @@ metrics! {
     /// The state of an endpoint's log.
     #[derive(Debug, Clone, Copy, Default)]
     pub struct LogState {
-        /// Records in the log that are not delivered.
+        /// Records in the WAL that are not delivered.
         pub lag_records: u64 = gauge("alloy_wal_lag_records"),
-        /// Bytes in the log that are not delivered.
+        /// Bytes in the WAL that are not delivered.
         pub lag_bytes: u64 = gauge("alloy_wal_lag_bytes"),
         /// Age of the oldest record that is not delivered.
         pub lag: Duration = gauge("alloy_wal_lag_seconds"),
-        /// Bytes of the log on disk.
+        /// Bytes of the WAL on disk.
         pub disk_bytes: u64 = gauge("alloy_wal_disk_bytes"),
-        /// Bytes that the log may take on disk.
+        /// Bytes that the WAL may take on disk.
         pub limit_bytes: u64 = gauge("alloy_wal_limit_bytes"),
-        /// Segments of the log.
+        /// Segments of the WAL.
         pub segments: u64 = gauge("alloy_wal_segments"),
-        /// Syncs of the log to the device.
+        /// Syncs of the WAL to the device.
         pub syncs: u64 = counter("alloy_wal_syncs_total"),
         /// Failed writes and syncs that were survived.
         pub storage_failures: u64 = counter("alloy_wal_storage_failures_total"),

@@ -252,8 +252,7 @@ impl Parsed {
             if base.resolve(&[&reference.path[0]]).is_none() {
                 let path = reference.path.join(".");
                 let message = format!("block {name:?} cannot refer to {path:?}");
-                let hint =
-                    "it is read before components are made; what sys.env says is there by then";
+                let hint = "this block is evaluated before any component exists; use a constant or sys.env";
                 diagnostics.push(
                     Diagnostic::error(reference.span, message).with_hint(Some(hint.to_owned())),
                 );

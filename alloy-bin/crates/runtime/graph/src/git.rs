@@ -348,7 +348,7 @@ fn run(mut command: Command) -> anyhow::Result<(ExitStatus, String, String)> {
             None if started.elapsed() > TIMEOUT => {
                 child.kill()?;
                 child.wait()?;
-                bail!("no end after {TIMEOUT:?}");
+                bail!("git has not finished within {TIMEOUT:?}");
             }
             None => thread::sleep(LOOK_EVERY),
         }

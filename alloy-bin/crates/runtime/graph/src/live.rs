@@ -222,7 +222,7 @@ impl Live {
                     }
                     Ok(Err(Refusal::Wrong(diagnostics))) => return Err(diagnostics),
                     Ok(Err(Refusal::Rebuild(error))) => format!("{error:#}"),
-                    Err(_) => "it panicked over its new arguments".to_owned(),
+                    Err(_) => "it panicked while it applied its new arguments".to_owned(),
                 }
             }
             None => "it does not work now".to_owned(),
@@ -393,13 +393,13 @@ fn collect_balance(account: &Account, page: &mut Page) {
     write_metrics! { page,
         /// Items that the component has taken from other components or, as a source, from outside.
         counter("alloy_component_received_items_total") = balance.received,
-        /// Items made by splitting, converting or copying, or found in a log, less those that were joined.
+        /// Items made by splitting, converting or copying, or found in a WAL, less those that were joined.
         gauge("alloy_component_added_items") = balance.added as f64,
         /// Items that the component has passed on to other components.
         counter("alloy_component_sent_items_total") = balance.sent,
         /// Items that their destination has taken.
         counter("alloy_component_delivered_items_total") = balance.delivered,
-        /// Items that wait in the component's logs.
+        /// Items that wait in the component's WALs.
         gauge("alloy_component_waiting_items") = balance.waiting,
         /// Items that were lost, filtered on purpose, or refused so that their sender still has them.
         counter("alloy_component_discarded_items_total", fate, reason) = by_fate,
@@ -417,7 +417,7 @@ fn build(
         account.enter(|| (registration.build)(&given.block, &given.scope, context))
     });
     catch_unwind(build).unwrap_or_else(|_| {
-        let message = format!("{}: it panicked when it was made", given.block.id());
+        let message = format!("{}: it panicked when it was created", given.block.id());
         Err(Diagnostic::error(given.block.header(), message).into())
     })
 }

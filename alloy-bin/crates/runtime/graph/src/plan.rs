@@ -104,7 +104,7 @@ pub(super) fn plan<'a>(
             Statement::Block(block) => block,
             Statement::Attribute(attribute) => {
                 let message = format!("unrecognized attribute name \"{}\"", attribute.name.text);
-                let hint = "only blocks stand here, such as components".to_owned();
+                let hint = "only blocks, such as components, are allowed here".to_owned();
                 diagnostics
                     .push(Diagnostic::error(attribute.name.span, message).with_hint(Some(hint)));
                 continue;
@@ -215,7 +215,7 @@ fn kind(
     if place == Place::Library {
         let hint = "put it into a declare block and use that".to_owned();
         return at_header(
-            format!("component \"{name}\" stands in a module that is imported"),
+            format!("component \"{name}\" is at the top level of an imported module"),
             Some(hint),
         );
     }

@@ -284,7 +284,10 @@ impl Staging {
             Stage::Trying => ("info", "a new configuration is tried here"),
             Stage::Passed => ("info", "a new configuration has passed its trial here"),
             Stage::Refused => ("error", "a new configuration is refused"),
-            Stage::Accepted => ("info", "a configuration is the last good one"),
+            Stage::Accepted => (
+                "info",
+                "a configuration is accepted, and is the last good one",
+            ),
             Stage::Forced => ("info", "a configuration is accepted without a trial"),
         };
         tracing::info!(detail, "{what}");

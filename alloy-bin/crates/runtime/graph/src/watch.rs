@@ -23,7 +23,7 @@ const SETTLE: Duration = Duration::from_millis(250);
 
 const UNREADABLE: Fault = Fault::warning(
     "Configuration unreadable",
-    "cannot read a file of the configuration; the loaded one goes on",
+    "cannot read a file of the configuration; the loaded configuration stays in use",
     "Restore the file. Without it, the agent would not start again.",
 );
 

@@ -176,7 +176,7 @@ impl<T: Object> Watcher<T> {
             (State::Watch(_), None | Some(502 | 503)) => {
                 tracing::info!(
                     kind = T::PLURAL,
-                    "the API server is away, listing anew when it is back"
+                    "the API server is unreachable; listing anew when it is back"
                 );
                 self.list_again();
             }

@@ -82,7 +82,9 @@ struct Beyond {
 
 /// The error for a target that kept the others waiting while memory was short.
 #[derive(Debug, thiserror::Error)]
-#[error("memory for pages is short, and the target sends too slowly to wait for it")]
+#[error(
+    "the scrape was cancelled, because the target sends slowly and memory for responses is short"
+)]
 pub(super) struct TooSlow;
 
 impl InFlight {

@@ -20,7 +20,7 @@ metrics! {
         pub failures: AtomicU64 = counter("alloy_scrape_failures_total"),
         /// Samples scraped.
         pub samples: AtomicU64 = counter("alloy_scrape_samples_total"),
-        /// Samples that a receiver refused because its log was full.
+        /// Samples that a receiver refused because its WAL was full.
         pub refused_samples: AtomicU64 = counter("alloy_scrape_refused_samples_total"),
         /// Samples left out because their timestamps are more than ten minutes ahead.
         pub ahead: AtomicU64 = counter("prometheus_target_scrapes_sample_out_of_bounds_total"),

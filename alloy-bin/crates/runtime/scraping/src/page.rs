@@ -75,15 +75,13 @@ pub enum PageError {
         series: String,
     },
     /// A relabeling rule has removed the name of a series.
-    #[error(
-        "a rule takes the name of a series away, of which {series} is left (metric_relabel_configs)"
-    )]
+    #[error("a rule has removed the metric name from the series {series} (metric_relabel_configs)")]
     Nameless {
         /// The beginning of the remaining labels.
         series: String,
     },
     /// A label occurs twice in one series.
-    #[error("label {label:?} stands twice in series {series}")]
+    #[error("label {label:?} occurs twice in series {series}")]
     LabelTwice {
         /// The name of the label.
         label: String,
@@ -449,7 +447,7 @@ mod tests {
         assert!(
             read("a{x=\"1\",x=\"2\"} 1\n", LabelPolicy::Target)
                 .expect_err("twice")
-                .contains("\"x\" stands twice")
+                .contains("\"x\" occurs twice")
         );
         assert!(
             read("a 1\n<html>\n", LabelPolicy::Target)

@@ -116,7 +116,7 @@ mod tests {
             refused(rename, policy(0, 0, 3)).contains("label_value_length_limit exceeded: 4 > 3")
         );
         let nameless = json!([{"regex": "__name__", "action": "labeldrop"}]);
-        assert!(refused(nameless, Policy::default()).contains("takes the name of a series away"));
+        assert!(refused(nameless, Policy::default()).contains("has removed the metric name"));
     }
 
     #[test]

@@ -301,7 +301,7 @@ impl FromValue for Version {
         ];
         ConversionError::one_of(value, &choices)?.ok_or_else(|| {
             ConversionError::new(
-                "is broken (RFC 8996) and not spoken here; use \"TLS12\" or \"TLS13\"",
+                "is insecure (RFC 8996) and not supported; use \"TLS12\" or \"TLS13\"",
             )
         })
     }

@@ -30,8 +30,8 @@ const PACE: Duration = Duration::from_millis(100);
 const QUIET_MAX: u32 = 150;
 
 /// The message if live debugging is disabled.
-pub(super) const OFF: &str = "live debugging is off, as what passes a component may be confidential; \
-     livedebugging { enabled = true } in the configuration and a reload turn it on";
+pub(super) const OFF: &str = "live debugging is off, because the data may be confidential; to turn it on, \
+    add livedebugging { enabled = true } to the configuration, and reload";
 
 /// The arguments of the `livedebugging` block.
 #[derive(Debug, Clone, Copy, Default)]
@@ -99,7 +99,7 @@ pub(super) async fn debug(
         return refuse(StatusCode::FORBIDDEN, OFF);
     }
     let Ok(permit) = state.tail.room.clone().try_acquire_owned() else {
-        let why = format!("{WATCHERS_MAX} are watching already");
+        let why = format!("{WATCHERS_MAX} clients are watching already");
         return refuse(StatusCode::SERVICE_UNAVAILABLE, &why);
     };
     let (watcher, watched) = Watcher::new(share);
@@ -113,7 +113,7 @@ pub(super) async fn debug(
         Some(false) => {
             return refuse(
                 StatusCode::CONFLICT,
-                "this component neither receives nor sends data that can be shown; see those beside it",
+                "this component neither receives nor sends data that can be shown; watch the components before or after it",
             );
         }
         Some(true) => {}

@@ -310,13 +310,13 @@ async fn renewed_certificates_are_used_and_broken_ones_are_not() {
     server.front.refresh();
     assert!(
         ask_tls(&server, &trusts_old, "/metrics").await.is_ok(),
-        "the old ones go on"
+        "the old ones stay in use"
     );
     std::fs::remove_file(folder.path().join("cert.pem")).expect("it was there");
     server.front.refresh();
     assert!(
         ask_tls(&server, &trusts_old, "/metrics").await.is_ok(),
-        "the old ones go on"
+        "the old ones stay in use"
     );
     renew(&new, folder.path());
     server.front.refresh();
@@ -398,7 +398,7 @@ fn what_is_wrong_with_the_block_is_said_at_once() {
         &[
             "1:1: missing required attribute \"key_pem\" or \"key_file\"",
             "2:13: only one of cert_pem and cert_file may be set",
-            "5:15: min_version: is broken (RFC 8996) and not spoken here; use \"TLS12\" or \"TLS13\"",
+            "5:15: min_version: is insecure (RFC 8996) and not supported; use \"TLS12\" or \"TLS13\"",
             "6:20: client_auth_type: a certificate that nobody verifies protects nothing; use \"VerifyClientCertIfGiven\" or \"RequireAndVerifyClientCert\"",
         ],
     );

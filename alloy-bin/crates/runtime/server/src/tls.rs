@@ -14,12 +14,12 @@ use alloy_system::{Condition, Fault};
 const REMEDY: &str = "Correct the files before the old certificate expires. With them, the agent would not start again.";
 const UNREADABLE: Fault = Fault::warning(
     "Certificate unusable",
-    "cannot read the certificates again; the old ones go on",
+    "cannot read the certificates again; the old ones stay in use",
     REMEDY,
 );
 const INVALID: Fault = Fault::warning(
     "Certificate unusable",
-    "the changed certificates are not usable; the old ones go on",
+    "the changed certificates are not usable; the old ones stay in use",
     REMEDY,
 );
 

@@ -508,7 +508,7 @@ fn parse(text: &[u8]) -> Result<Saved, LoadError> {
     if document.checksum != checksum(&document.files) {
         return Err(LoadError::Damaged("the checksum is wrong".to_owned()));
     }
-    let unsound = || LoadError::Damaged("a position makes no sense".to_owned());
+    let unsound = || LoadError::Damaged("a position is invalid".to_owned());
     let files = document
         .files
         .into_iter()

@@ -246,7 +246,7 @@ impl Driver {
         }
         let journal = journal.unwrap_or_else(|error| {
             base.metrics.bookmark_errors.fetch_add(1, Relaxed);
-            tracing::error!(component_id = %base.id, %error, "no journal of positions, a crash would send lines again");
+            tracing::error!(component_id = %base.id, %error, "cannot open the journal of positions; after a crash, lines would be sent again");
             None
         });
         if bookmarks.recovered().len() > 0 {

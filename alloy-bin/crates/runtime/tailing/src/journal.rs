@@ -240,7 +240,7 @@ impl Inner {
                 None => {
                     return Err(io::Error::new(
                         io::ErrorKind::QuotaExceeded,
-                        "all slots are taken",
+                        "the journal of positions is full",
                     ));
                 }
             },

@@ -273,7 +273,7 @@ fn open_newer(
         {
             return Err(io::Error::new(
                 io::ErrorKind::ResourceBusy,
-                "it may be copied and truncated just now",
+                "copytruncate may be rotating it at this moment",
             ));
         }
         newer.push_back(opened);

@@ -5,7 +5,7 @@ use alloy_component::Fault;
 const COMPRESSED: Fault = Fault::notice(
     "File compressed",
     "a compressed file is left out",
-    "A rotated file needs nothing, because it is read under the name of its log. Exclude it with `__path_exclude__`, or \
+    "If it is a rotated log file, its lines are read through the original path. Exclude it with `__path_exclude__`, or \
      read it in a component with the block `decompression`.",
 );
 const CARRIAGE_RETURNS: Fault = Fault::warning(

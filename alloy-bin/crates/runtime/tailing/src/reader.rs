@@ -432,7 +432,7 @@ impl Shared {
         }) {
             self.metrics.bookmark_errors.fetch_add(1, Relaxed);
             if !self.is_journal_failure_said.swap(true, Relaxed) {
-                tracing::error!(component_id = %self.id, %error, "cannot note positions, a crash would send lines again");
+                tracing::error!(component_id = %self.id, %error, "cannot write the journal of positions; after a crash, lines would be sent again");
             }
         }
     }

@@ -313,7 +313,7 @@ impl Follower {
                 let version = number(&version);
                 if version < behind {
                     tracing::warn!(component_id = %self.reader.component, version, behind,
-                        "the API server is behind what was read: events since its backup may be missing");
+                        "the API server's resource version has gone back, as after a restore from a backup; events may be missing");
                 }
                 self.deliver(events.iter().map(|(event, _)| event)).await;
                 self.advance(version).await;

@@ -41,7 +41,7 @@ impl Decode for Arguments {
         }
         let sync_period = body.optional("sync_period", Duration::from_secs(10));
         if sync_period.is_zero() {
-            body.error_at("sync_period", "must be longer than nothing");
+            body.error_at("sync_period", "must be above zero");
         }
         let ignore_older_than = body.optional("ignore_older_than", Duration::ZERO);
         Arguments {

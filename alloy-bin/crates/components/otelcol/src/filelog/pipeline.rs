@@ -197,7 +197,7 @@ impl<'p> Run<'p> {
         let is_first = self.pipeline.failures[at].fetch_add(1, Relaxed) == 0;
         if is_first && matches!(operator.on_error, OnError::Send | OnError::Drop) {
             tracing::warn!(operator = operator.id, on_error = ?operator.on_error, error,
-                "an entry does not fit an operator; further ones are only counted");
+                "an operator has failed for an entry; further failures are only counted");
         }
     }
 

@@ -90,7 +90,7 @@ impl Decode for Queue {
             (
                 "block_on_overflow",
                 false,
-                "a full log refuses, and clients are told to come again",
+                "a full WAL refuses data, and clients are told to retry",
             ),
             (
                 "wait_for_result",

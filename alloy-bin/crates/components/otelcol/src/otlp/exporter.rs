@@ -306,7 +306,7 @@ impl Sink for Exporter {
         pieces.retain(|piece| {
             let fits = piece.body.len() <= self.piece_bytes_max;
             if !fits {
-                let why = "it is larger than half a segment of the exporter's log";
+                let why = "it is larger than half a segment of the exporter's WAL";
                 discard_otlp(batch, &OVERSIZED, piece.items.into(), why);
             }
             fits
@@ -334,9 +334,9 @@ impl Sink for Exporter {
                     counter(&format!("otelcol_exporter_sent_{items}_total")) = metrics.sent_items,
                     /// Items that the endpoint refused for good.
                     counter(&format!("otelcol_exporter_send_failed_{items}_total")) = metrics.rejected_items,
-                    /// Items not taken because the log had no room.
+                    /// Items refused because the WAL had no room.
                     counter(&format!("otelcol_exporter_enqueue_failed_{items}_total")) = metrics.not_taken_items(),
-                    /// Items taken into the log.
+                    /// Items written to the WAL.
                     counter("alloy_otelcol_exporter_accepted_items_total") = metrics.accepted_items,
                     /// Items sent again after an error that may pass.
                     counter("alloy_otelcol_exporter_retried_items_total") = metrics.retried_items,

@@ -238,7 +238,7 @@ impl Logs {
     /// Makes a copy an adopted log, durably.
     pub(super) async fn adopt(&self, name: CopyName) -> anyhow::Result<Arc<Sender>> {
         let copy = lock(&self.copies).remove(&name);
-        let copy = copy.context("the copy is not open")?;
+        let copy = copy.context("the copy of the backlog is not open")?;
         // This syncs the records. After a failure the next start finds the copy again.
         copy.close().await;
         let watermarks = copy.for_dispatcher().wal.watermarks();
@@ -305,7 +305,7 @@ fn list(folder: &Path) -> anyhow::Result<Vec<CopyName>> {
     if !folder.exists() {
         return Ok(names);
     }
-    let of = || format!("cannot look for logs in {}", folder.display());
+    let of = || format!("cannot look for WALs in {}", folder.display());
     for entry in std::fs::read_dir(folder).with_context(of)? {
         let path = entry.with_context(of)?.path();
         if path

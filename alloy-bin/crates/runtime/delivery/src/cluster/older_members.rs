@@ -89,7 +89,7 @@ fn check_room(logs: &Logs, batch: &RecordBatch, is_new: bool) -> anyhow::Result<
     }
     ensure!(
         !is_new || logs.adopted().len() < ADOPTED_MAX,
-        "it has adopted {ADOPTED_MAX} logs already"
+        "it has adopted {ADOPTED_MAX} WALs already"
     );
     let state = logs.state();
     let needed = batch.bytes() + u64::from(is_new) * logs.own.options.log.segment_bytes;

@@ -83,7 +83,7 @@ pub(crate) fn collect(status: &DeliveryStatus, page: &mut Page, labels: &[(&str,
     let gone_records: u64 = gone.map(|status| status.records).sum();
     page.labelled(labels, |page| {
         write_metrics! { page,
-            /// Records that wait until another member or log has delivered older ones of the same series.
+            /// Records that wait until another member or WAL has delivered older ones of the same series.
             gauge("alloy_wal_held_records") = status.held_records,
             /// Undelivered records that this member has taken from members that are gone or cannot deliver.
             gauge("alloy_wal_adopted_records") = status.adopted_records,
@@ -91,7 +91,7 @@ pub(crate) fn collect(status: &DeliveryStatus, page: &mut Page, labels: &[(&str,
             gauge("alloy_wal_gone_members_records") = gone_records,
             /// Records of a backlog that no other member has a copy of.
             gauge("alloy_wal_uncopied_records") = status.uncopied_records,
-            /// Bytes on disk of the copies that this member holds for others.
+            /// Bytes on disk of the copies of other members' backlogs that this member holds.
             gauge("alloy_wal_copies_bytes") = status.copy_bytes,
         }
     });

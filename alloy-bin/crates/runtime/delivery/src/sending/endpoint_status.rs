@@ -220,7 +220,7 @@ impl EndpointStatus {
         for (obstacle, name, _) in Obstacle::LASTING {
             page.labelled(labels, |page| {
                 write_metrics! { page,
-                    /// 1: the endpoint refuses whatever it is sent, and the data waits in the log.
+                    /// 1: the endpoint refuses whatever it is sent, and the data waits in the WAL.
                     gauge("alloy_endpoint_refuses", reason = name) = refused == Some(obstacle),
                 }
             });

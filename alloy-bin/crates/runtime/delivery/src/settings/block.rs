@@ -92,7 +92,7 @@ impl EndpointBlock {
         for name in endpoints.map(EndpointBlock::display_name) {
             if !seen.insert(folder(&name)) {
                 body.error(format!(
-                    "two endpoints are called {name:?}: give each its own name, their logs have it"
+                    "two endpoints are called {name:?}: give each its own name, because its WAL is named after it"
                 ));
             }
         }

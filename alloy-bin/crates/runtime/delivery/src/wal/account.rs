@@ -28,7 +28,7 @@ pub(crate) const DAMAGED: Reason = Reason::lost(
 );
 pub(crate) const OVERSIZED: Reason = Reason::lost(
     "larger_than_segment",
-    "dropped what is larger than half a segment of the WAL",
+    "dropped data that is larger than half a segment of the WAL",
     "Raise `segment_bytes` in the block `wal`, or send smaller items.",
 );
 

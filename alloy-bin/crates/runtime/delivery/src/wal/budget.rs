@@ -145,7 +145,7 @@ impl Budget {
         let share = rest / sharing.len().max(1) as u64;
         if share < least {
             bail!(
-                "{} logs share {} of --storage.max-size, and each needs {} at least: enlarge it, or set segment_bytes to less",
+                "{} WALs share {} of --storage.max-size, and each needs at least {}: raise it, or lower segment_bytes",
                 sharing.len(),
                 ByteSize(rest),
                 ByteSize(least),

@@ -406,11 +406,11 @@ impl EndpointLog {
         state.collect(page, labels);
         page.labelled(labels, |page| {
             write_metrics! { page,
-                /// 1: the log cannot be written, as its disk is full, read-only or fails, and new data is refused.
+                /// 1: the WAL cannot be written, as its disk is full, read-only or fails, and new data is refused.
                 gauge("alloy_wal_unwritable") = self.disk_trouble().borrow().is_some(),
-                /// Samples, lines or items that were refused because the log had no room.
+                /// Samples, lines or items that were refused because the WAL had no room.
                 counter("alloy_wal_refused_items_total") = self.metrics.refused_items,
-                /// Samples, lines or items that an optional endpoint has lost because its log had no room.
+                /// Samples, lines or items that an optional endpoint has lost because its WAL had no room.
                 counter("alloy_wal_dropped_items_total") =
                     self.is_optional().then(|| self.metrics.refused_items.load(Ordering::Relaxed)),
             }

@@ -39,7 +39,7 @@ pub(crate) fn reassign(
     endpoints: &[&EndpointBlock],
 ) -> anyhow::Result<Vec<Unowned>> {
     let wal = storage.join("wal");
-    let of = || format!("cannot look for logs in {}", wal.display());
+    let of = || format!("cannot look for WALs in {}", wal.display());
     if !wal.try_exists().with_context(of)? {
         return Ok(Vec::new());
     }
@@ -91,7 +91,7 @@ pub(crate) fn reassign(
             tracing::info!(
                 from = name,
                 to = replacement,
-                "an endpoint goes on with the WAL of the one that it replaces"
+                "a new endpoint takes over the WAL of the one that it replaces"
             );
             continue;
         }
@@ -99,7 +99,7 @@ pub(crate) fn reassign(
             Content::Waiting(waiting) => {
                 // If the mark cannot be written, the log may be assigned at the next change, which
                 // does no harm.
-                let _ = fs::write(path.join(MARK), "No endpoint has this log.\n");
+                let _ = fs::write(path.join(MARK), "No endpoint has this WAL.\n");
                 unowned.push(Unowned { path, waiting });
             }
             // A delivered log would only use space, and could later be mistaken for the log of a

@@ -29,13 +29,13 @@ use alloy_system::{Condition, Fault, report};
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 const UNWRITABLE: Fault = Fault::warning(
     "Refused data is not kept",
-    "cannot use the store of refused data",
+    "cannot use the folder `refused`, which keeps refused data",
     "Let the agent's user read and write the folder.",
 );
 
 const EVICTED: Fault = Fault::warning(
     "Refused data is not kept",
-    "the store of refused data has removed data, which cannot be sent again",
+    "refused data was removed from the folder `refused`, and can no longer be resent",
     "Correct the cause of the refusals and run `alloy tools refused resend` in time, or give the WAL more space.",
 );
 

@@ -18,7 +18,7 @@ use alloy_system::{Fault, set_fault};
 
 const UNOWNED: Fault = Fault::warning(
     "WAL without an endpoint",
-    "a WAL has no endpoint: what waits in it is not sent",
+    "a WAL has no endpoint, so its data is not sent",
     "Configure the endpoint again, or remove the folder.",
 );
 
@@ -290,7 +290,7 @@ impl Collect for UnownedLogs {
     fn collect(&self, page: &mut Page) {
         let found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
         write_metrics! { page,
-            /// Logs in which data waits and that no endpoint has.
+            /// WALs with undelivered data that belong to no endpoint.
             gauge("alloy_wal_unowned_logs") = found.unowned.values().flatten().count(),
         }
         for (path, waiting) in &found.unowned {
@@ -300,9 +300,9 @@ impl Collect for UnownedLogs {
                 .unwrap_or(path)
                 .to_string_lossy();
             write_metrics! { page,
-                /// Records that wait in a log which no endpoint has.
+                /// Records that wait in a WAL without an endpoint.
                 gauge("alloy_wal_unowned_records", log = &*path) = waiting.records,
-                /// Bytes on disk of a log which no endpoint has.
+                /// Bytes on disk of a WAL without an endpoint.
                 gauge("alloy_wal_unowned_disk_bytes", log = &*path) = waiting.disk_bytes,
             }
         }

@@ -272,7 +272,7 @@ logging { level = "loud" }
         "main.alloy:20:27: enabled: expected bool, got number",
         "main.alloy:21:19: level: expected one of \"error\", \"warn\", \"info\", \"debug\", got \"loud\"",
         "lib.alloy:1:41: inputs: expected array, got number",
-        "lib.alloy:2:1: component \"test.node\" stands in a module that is imported",
+        "lib.alloy:2:1: component \"test.node\" is at the top level of an imported module",
         "import.string.text: content:1:14: expected \"}\", got the end of the file",
     ];
     assert_eq!(headlines(&errors), expected, "{errors}");
@@ -347,11 +347,9 @@ logging {
         expected.map(|line| format!("main.alloy:{line}")),
         "{errors}"
     );
-    assert!(
-        errors.contains(
-            "= it is read before components are made; what sys.env says is there by then"
-        )
-    );
+    assert!(errors.contains(
+        "= this block is evaluated before any component exists; use a constant or sys.env"
+    ));
 }
 
 /// Each node comes before the one it needs. Ten times as many nodes must take about ten times as

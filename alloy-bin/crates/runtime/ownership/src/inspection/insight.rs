@@ -306,7 +306,7 @@ impl Ownership {
         }
         let [first, rest @ ..] = ranking else {
             return vec![
-                "nobody is active: a member takes its share when its discovery has answered and enough members are there"
+                "no member is active: a member takes its share when its discovery has answered and enough members have joined"
                     .to_owned(),
             ];
         };

@@ -150,7 +150,7 @@ fn intents(page: &mut Page, stats: &IntentStats) {
     write_metrics! { page,
         /// Records sent though the successor had not confirmed in time that it knows of them.
         counter("alloy_ownership_intents_unconfirmed_total") = stats.unconfirmed,
-        /// Records dropped from a log because another node has taken over their file.
+        /// Records dropped from a WAL because another member has taken over their file.
         counter("alloy_ownership_records_dropped_total") = stats.dropped,
         /// Records of an earlier time of ownership sent because nobody knew of a later one.
         counter("alloy_ownership_records_orphaned_total") = stats.orphaned,

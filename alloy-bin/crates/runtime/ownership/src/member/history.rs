@@ -201,7 +201,9 @@ fn change(event: &ClusterEvent) -> Change {
         ClusterEvent::Isolated { others, patience } => of_this(
             "warn",
             "no other member answers; this one keeps only its own targets and files for now",
-            format!("{others} others were there; for {patience:?} at most"),
+            format!(
+                "{others} other members have fallen silent; this one takes over their work after at most {patience:?}"
+            ),
         ),
         ClusterEvent::Reconnected => of_this("info", "other members answer again", String::new()),
         ClusterEvent::ViewsDiffer { with } => new_change(

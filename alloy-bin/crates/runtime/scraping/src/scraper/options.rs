@@ -310,7 +310,7 @@ impl Decode for Clustering {
         if falls_back && sharing == Sharing::Alone {
             body.error_at(
                 "fallback",
-                "needs enabled = true: there is nobody to fall back on",
+                "needs enabled = true, because another member has to scrape the target",
             );
         }
         Clustering {

@@ -35,7 +35,7 @@ impl WaitingMarkers {
         let Err(error) = scraper.receivers().offer(&markers).await else {
             return;
         };
-        tracing::debug!(component_id = &*scraper.id, %error, "the end of a target's series was refused");
+        tracing::debug!(component_id = &*scraper.id, %error, "the staleness markers of a target were refused");
         let mut memory = StateShare::default();
         if memory.try_add(markers.len() * MARKER_BYTES) {
             self.waiting().push_back(Refused {

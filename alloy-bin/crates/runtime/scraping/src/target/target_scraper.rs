@@ -42,7 +42,7 @@ const UNSTEADY: Fault = Fault::warning(
 const UNSTEADY_FAILURES: u32 = 3;
 const REPEATED: Reason = Reason::lost(
     "series_repeated",
-    "samples are left out: their series stand on the page more than once, and the first counts",
+    "samples are left out: their series occur more than once in a scrape, and only the first sample is kept",
     "Correct the exporter, or the rule that removes the label in which the series differ.",
 );
 

@@ -193,7 +193,7 @@ fn describe(
             of_other_targets,
             "Targets unknown to their owner",
             "This member collects them instead. Compare the discovery, mounts and configuration of the two. If a label \
-             differs between members, each collects its own copy: list the label in `excluded_labels`.",
+             differs between members, each member collects the target: list the label in `excluded_labels`.",
         ),
         KeyFaultKind::OwnerCannotStore => (
             Warning,

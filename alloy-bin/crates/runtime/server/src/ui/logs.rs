@@ -91,7 +91,7 @@ pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
         }
         @if !unowned.is_empty() {
             h2 { "Write-ahead logs without an endpoint" }
-            p { "What waits in them is not sent. The agent's log says for each how to deliver or remove it." }
+            p { "Their data is not sent. The agent's log says for each how to deliver or remove it." }
             dl {
                 @for (labels, records) in &unowned {
                     dt .mono { (label_values(labels)) } dd { (state_word(&format!("{records} records"), "bad")) }

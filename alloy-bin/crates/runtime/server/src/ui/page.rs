@@ -121,7 +121,7 @@ pub(super) fn nothing(state: &State, path: &str, what: &str) -> Response {
     let body = html! { p { (what) } };
     (
         StatusCode::NOT_FOUND,
-        framed(state, path, "There is no such thing", &body),
+        framed(state, path, "Not found", &body),
     )
         .into_response()
 }

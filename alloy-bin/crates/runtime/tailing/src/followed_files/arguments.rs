@@ -189,7 +189,7 @@ impl Decode for IfEnabled<FileMatch> {
         let is_enabled = body.optional("enabled", false);
         let sync_period = body.optional("sync_period", Duration::from_secs(10));
         if sync_period.is_zero() {
-            body.error_at("sync_period", "must be longer than nothing");
+            body.error_at("sync_period", "must be above zero");
         }
         let ignore_older_than = body.optional("ignore_older_than", Duration::ZERO);
         IfEnabled(is_enabled.then_some(FileMatch {

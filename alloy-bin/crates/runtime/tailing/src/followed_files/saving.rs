@@ -82,7 +82,7 @@ impl Driver {
             Some(error) => health.unhealthy(format!("cannot save positions: {error}")),
             None if waiting > 0 => {
                 health.unhealthy(format!(
-                    "{waiting} files are not read on, the receivers have no room"
+                    "the reading of {waiting} files pauses, because the receivers have no room"
                 ));
             }
             None => health.ok(),

@@ -238,7 +238,7 @@ impl Tail {
         }
         Err(io::Error::new(
             io::ErrorKind::ResourceBusy,
-            "it is rotated just now",
+            "it is being rotated at this moment",
         ))
     }
 

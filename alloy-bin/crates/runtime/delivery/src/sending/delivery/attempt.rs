@@ -64,7 +64,7 @@ impl Delivery {
                 Posted::Taken { written, rejected } => {
                     if suspects_newer {
                         self.refuses_newer(
-                            "it has refused a request that it takes in the older form",
+                            "the endpoint has refused a request in the newer protocol, and accepted it in the older one",
                         );
                     }
                     self.client.routes.taken(self.route(&batch[0].piece), began);
@@ -224,7 +224,7 @@ impl Delivery {
             }
             Some(Rejected { reason, why, .. }) => Some((reason, why)),
             None if refused > 0 => {
-                let why = "it has written fewer items than it got";
+                let why = "the endpoint has written fewer items than it got";
                 Some((Rejection::Other, why.to_owned()))
             }
             None => None,

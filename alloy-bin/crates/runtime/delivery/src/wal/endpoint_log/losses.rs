@@ -58,7 +58,7 @@ impl EndpointLog {
             self.account.discard(
                 &DAMAGED,
                 0,
-                format_args!("{records} from {} on", gap.positions.start),
+                format_args!("{records} records, from position {}", gap.positions.start),
             );
         } else if gap.reason == GapReason::Dropped {
             self.report_dropped(records);

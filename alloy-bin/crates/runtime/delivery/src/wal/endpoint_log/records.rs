@@ -87,7 +87,7 @@ impl EndpointLog {
         if let Some(needed) = needed
             && let Err(error) = self.wal.acknowledge(bases.consumer, 0..needed)
         {
-            tracing::error!(endpoint = self.flusher.endpoint(), %error, needed, "cannot free the WAL");
+            tracing::error!(endpoint = self.flusher.endpoint(), %error, needed, "cannot release delivered records of the WAL");
         }
     }
 

@@ -115,7 +115,7 @@ impl Task {
             .await
             .is_err()
         {
-            tracing::warn!(component_id = %shard.core.component, "the last positions of shared logs are not saved");
+            tracing::warn!(component_id = %shard.core.component, "cannot save the last positions in shared files");
         }
         shard.core.lock().intents.closed_at = Some(Instant::now());
         if let Some(deadline) = self.local.leaving().leave_deadline() {
@@ -136,7 +136,7 @@ impl Task {
         let mut file = self.file.take().expect("no write has begun");
         let load = move || {
             if file.repair().unwrap_or(false) {
-                let effect = "damaged positions of shared logs are taken from other members, if they have them";
+                let effect = "damaged positions in shared files are taken from other members, if they have them";
                 storage::report_damage(file.path(), effect);
             }
             (file.load(), file)
@@ -145,7 +145,7 @@ impl Task {
         self.file = Some(file);
         let loaded = loaded.unwrap_or_else(|error| {
             tracing::error!(component_id = %self.shard.core.component, %error,
-                "cannot read the saved positions of shared logs, those of the other members are used");
+                "cannot read the saved positions in shared files; using those of the other members");
             Vec::new()
         });
         let loaded: Vec<Record> = loaded

@@ -100,7 +100,7 @@ fn wrong_arguments_are_told_where_they_are() {
     );
     check(
         "file_match {\nsync_period = \"0s\"\n}",
-        "must be longer than nothing",
+        "must be above zero",
     );
     check("forward = 1", "unrecognized attribute name");
     check("clustering { }", "missing required attribute \"enabled\"");
