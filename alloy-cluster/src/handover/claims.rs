@@ -7,7 +7,8 @@
 //! The new owner asks all members if no previous owner is known, because this node or the key is new. It also
 //! does so if the previous owner answers that it does not act on the key, because that member may have passed the
 //! key on in a view that this node has not seen, and if the successor has no copy, one from its disk, or one from a
-//! member that is alive. Members without the key answer at once, so asking all members takes one round trip.
+//! member that is alive. If states are saved, it also does so if the previous owner stops without a state, because that
+//! member may have started the key alone. Members without the key answer at once, so asking all members takes one round trip.
 
 use std::time::{Duration, Instant};
 
@@ -281,19 +282,28 @@ impl Handover {
         let has_lost_one = !claim.waiting.iter().all(|name| self.members.contains(name));
         claim.waiting.retain(|name| self.members.contains(name));
         if claim.asked == Asked::Everybody {
-            for name in self.members.others() {
-                if !claim.told.contains(&name) {
-                    self.queue.claim(&name, key);
-                    claim.waiting.push(name.clone());
-                    claim.told.push(name);
-                }
-            }
+            self.ask_the_rest(key);
         }
         if has_lost_one {
             self.table.note_lost_state(key);
         }
         // If the previous owner died before it could answer, the members that have its copy are asked next.
         self.conclude(now, key, Knowledge::Uncertain);
+    }
+
+    /// Extends an open claim to the members that have not had it.
+    fn ask_the_rest(&mut self, key: Key) {
+        let Some(claim) = self.table.claim_mut(key) else {
+            return;
+        };
+        claim.asked = Asked::Everybody;
+        for name in self.members.others() {
+            if !claim.told.contains(&name) {
+                self.queue.claim(&name, key);
+                claim.waiting.push(name.clone());
+                claim.told.push(name);
+            }
+        }
     }
 
     /// Continues a claim if no answers are missing.
@@ -453,12 +463,18 @@ impl Handover {
         }
         self.catch_up(now, key);
         self.table.accept(now, from, answer, self.restart.history());
+        let lacks_state = self.table.are_states_saved() && !self.table.has_state(key);
         let Some(claim) = self.table.claim_mut(key) else {
             return;
         };
         #[cfg(feature = "testing")]
         self.checks.note_answer(key, kind);
         match kind {
+            AnswerKind::Stopped if lacks_state => {
+                claim.waiting.retain(|name| name != from);
+                self.ask_the_rest(key);
+                self.conclude(now, key, Knowledge::Certain);
+            }
             AnswerKind::Stopped => {
                 claim.waiting.retain(|name| name != from);
                 self.start(now, key, Knowledge::Certain);
@@ -652,5 +668,65 @@ impl Handover {
             matches!(&entry.role, Role::Stopping { claimants } if claimants.contains(owner));
         let understands = self.members.view().understands(owner, PLACEMENT_VERSION);
         (has_claimed && understands && entry.incoming.is_none()).then(|| owner.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::handover::HandoverOptions;
+    use crate::membership::{Member, Node, View};
+    use crate::sharding::Rendezvous;
+
+    /// Returns the member "a", which owns the key 7 and has claimed it only from "b". The view also has "c".
+    fn claiming(now: Instant) -> Handover {
+        let address = ([10, 0, 0, 1], 1).into();
+        let mut members = ["a", "b", "c"].map(|name| Member::new(Node::new(name, address)));
+        members[0].phase = Phase::Active;
+        let options = HandoverOptions::default();
+        let mut handover = Handover::new("a".into(), options, Arc::new(Rendezvous));
+        handover.set_keys(now, [7]);
+        handover.set_view(now, Arc::new(View::new(1, members.into())));
+        handover.claim(now, 7, vec!["b".into()], Asked::OwnerBefore);
+        handover
+    }
+
+    /// Passes on an answer about the key 7. Returns true if the key runs afterwards.
+    fn answer(handover: &mut Handover, from: &str, kind: AnswerKind, state: Option<&str>) -> bool {
+        let copy = Some(StateCopy {
+            version: Version {
+                term: 1,
+                sequence: u64::from(state.is_some()),
+            },
+            writer: from.into(),
+            state: state.map(|state| state.to_owned().into()),
+        });
+        handover.handle_answer(Instant::now(), &from.into(), Answer { key: 7, kind, copy });
+        handover.table.is_running(7)
+    }
+
+    #[test]
+    fn a_key_that_is_handed_over_without_a_state_waits_for_the_saved_ones_of_the_others() {
+        for state in [Some("row 100"), None] {
+            let mut handover = claiming(Instant::now());
+            handover.table.collect_unsaved();
+            assert!(!answer(&mut handover, "b", AnswerKind::Stopped, None));
+            assert!(answer(&mut handover, "c", AnswerKind::Idle, state));
+            let copy = handover.table.copy(7).unwrap();
+            assert_eq!(copy.state.as_deref(), state.map(str::as_bytes));
+            // In term 0, a pipeline would wait a minute before it takes the key for new.
+            assert_eq!(copy.version.term, 2);
+        }
+    }
+
+    #[test]
+    fn a_key_starts_at_the_word_of_its_last_owner_if_it_has_a_state_or_none_are_saved() {
+        let mut handover = claiming(Instant::now());
+        assert!(answer(&mut handover, "b", AnswerKind::Stopped, None));
+        let mut handover = claiming(Instant::now());
+        handover.table.collect_unsaved();
+        assert!(answer(&mut handover, "b", AnswerKind::Stopped, Some("row")));
     }
 }
