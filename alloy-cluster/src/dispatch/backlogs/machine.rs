@@ -269,12 +269,19 @@ impl Backlogs {
     }
 
     /// Returns the other members that have a backlog. One that is gone is listed until an hour after the wait for it.
+    /// An earlier process of a member is listed as `NAME#INCARNATION` while records wait for its copy on a member that is gone.
     pub fn statuses(&self) -> impl Iterator<Item = BacklogStatus> {
         self.others.iter().filter_map(|(name, other)| {
+            let is_awaited = self.held_keys(other).next().is_some();
             let records = match (&other.sender_state, other.presence) {
                 _ if other.backlog.is_empty() => return None,
+                (Some(sender_state), _) if sender_state.is_superseded && !is_awaited => {
+                    return None;
+                }
                 (Some(sender_state), Presence::Absent { .. }) => {
-                    Some(sender_state.records_left(&self.outcomes)).filter(|left| *left > 0)?
+                    let is_present = |name: &NodeName| self.view.member(name).is_some();
+                    let left = sender_state.records_left(&self.outcomes, is_present);
+                    (left > 0).then_some(left)?
                 }
                 _ => other.backlog.records,
             };
@@ -282,10 +289,7 @@ impl Backlogs {
                 name: name.clone(),
                 records,
                 is_gone: self.view.member(name).is_none(),
-                is_awaited: other
-                    .backlog
-                    .keys()
-                    .any(|(key, _)| self.holds_up(other, key, u64::MAX)),
+                is_awaited,
                 is_overdue: !other.is_awaited,
             })
         })
@@ -398,7 +402,12 @@ impl Backlogs {
     /// Returns the backlogs of the other members. A caller that keeps them on its disk and passes them to
     /// [`restore`](Backlogs::restore) keeps the order over a restart of all members.
     pub fn save(&self, now: Instant) -> Bytes {
-        let (behind, extension) = self.passed_on(now, |other| !other.backlog.is_empty());
+        let (mut behind, extension) = self.passed_on(now, |other| !other.backlog.is_empty());
+        // The marks are not saved, so a key whose wait they have ended would be awaited again.
+        for Absent { name, backlog, .. } in &mut behind {
+            let held = self.held_keys(&self.others[name]);
+            *backlog = Backlog::new(held, backlog.records, backlog.delivered);
+        }
         wire::seal(&extension.add_to(now, &wire::encode_saved(behind)))
     }
 
@@ -648,6 +657,8 @@ impl Backlogs {
         self.others = others;
         self.forget(now);
         if has_lost_a_backlog {
+            // The marks can end the wait for its keys now.
+            self.changes += 1;
             // A member that has just started may not have had a report of the one that is gone.
             self.report_by(self.peers.next_report);
         }

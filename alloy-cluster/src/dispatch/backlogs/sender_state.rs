@@ -150,15 +150,22 @@ impl SenderState {
         Some(longest)
     }
 
-    /// Returns the number of records that no other member has adopted.
-    pub(super) fn records_left(&self, outcomes: &EndedCopies) -> u64 {
-        if self.is_superseded {
-            return 0;
-        }
+    /// Returns the number of records that no other member has adopted. Those of a superseded process count only if the
+    /// holder of their copy is gone.
+    pub(super) fn records_left(
+        &self,
+        outcomes: &EndedCopies,
+        is_present: impl Fn(&NodeName) -> bool,
+    ) -> u64 {
         let mut records: u64 = 0;
         for log in &self.logs {
-            let left = match log.copy.as_ref().and_then(|(id, _)| outcomes.find(*id)) {
-                Some(CopyOutcome::Adopted { end }) => log.end.saturating_sub(end).min(log.records),
+            let outcome = log.copy.as_ref().and_then(|(id, _)| outcomes.find(*id));
+            let left = match (&log.copy, outcome) {
+                (Some((_, holder)), None) if !is_present(holder) => log.records,
+                _ if self.is_superseded => 0,
+                (_, Some(CopyOutcome::Adopted { end })) => {
+                    log.end.saturating_sub(end).min(log.records)
+                }
                 _ => log.records,
             };
             records = records.saturating_add(left);

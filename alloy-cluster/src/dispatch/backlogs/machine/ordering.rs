@@ -31,6 +31,12 @@ impl Backlogs {
         mark_ms < other.backlog.oldest_of(key) || self.is_within_reach(other)
     }
 
+    /// Returns the keys of the member's backlog whose newer records have to wait, each with the time of its oldest record.
+    pub(super) fn held_keys(&self, other: &Other) -> impl Iterator<Item = (Key, u64)> {
+        let keys = other.backlog.keys();
+        keys.filter(|(key, _)| self.holds_up(other, *key, u64::MAX))
+    }
+
     /// Returns true if a change of this node's backlog can end or begin the wait of another member.
     pub(super) fn is_urgent(&self, before: &Backlog, after: &Backlog) -> bool {
         if before.is_empty() != after.is_empty() || before.oldest.len() != after.oldest.len() {
@@ -91,5 +97,90 @@ impl Backlogs {
                 self.view.member(holder).is_some()
                     && self.outcomes.find(*id) != Some(CopyOutcome::Cancelled)
             })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use super::*;
+    use crate::dispatch::backlogs::sender_state::{LogSpan, SenderState};
+    use crate::dispatch::backlogs::wire::{Absent, Revision};
+    use crate::membership::{Member, Node, View};
+
+    const WAIT: Duration = Duration::from_secs(60);
+
+    fn ready(now: Instant) -> Backlogs {
+        let mut backlogs = Backlogs::new(now, "a".into(), WAIT);
+        backlogs.starting_since = None;
+        backlogs
+    }
+
+    /// Returns the report of a member that had records of the keys 7 and 8 with the time 100.
+    fn gone() -> Absent {
+        Absent {
+            name: "b".into(),
+            revision: Revision {
+                incarnation: 3,
+                sequence: 1,
+            },
+            awaited_for: WAIT,
+            kept_for: WAIT,
+            backlog: Backlog::new([(7, 100), (8, 100)], 5, 0),
+        }
+    }
+
+    #[test]
+    fn a_restart_keeps_the_waits_but_brings_back_none_that_a_mark_has_ended() {
+        let now = Instant::now();
+        let mut before = ready(now);
+        before.keep_absent(now, gone(), None);
+        before.marks.raise(7, 200, 0);
+        before.marks.raise(8, 50, 0);
+        let mut after = ready(now);
+        after.restore(now, &before.save(now));
+        for backlogs in [before, after] {
+            assert!(backlogs.may_send(7, 300));
+            assert!(!backlogs.may_send(8, 300));
+        }
+    }
+
+    #[test]
+    fn an_earlier_process_is_listed_only_while_records_wait_for_its_absent_holder() {
+        let now = Instant::now();
+        let log = LogSpan {
+            copy: Some((1, "holder".into())),
+            records: 5,
+            end: 5,
+            span_ms: 10_000,
+            uncopied_ms: 0,
+        };
+        let sender_state = SenderState {
+            stamp_ms: 0,
+            read_at: now,
+            is_able: true,
+            has_given_up: false,
+            is_only_probing: false,
+            successes: 0,
+            is_superseded: false,
+            logs: vec![log],
+            pace: None,
+        };
+        let listed = |members: &[&str], seconds: u64| {
+            let address = ([10, 0, 0, 1], 1).into();
+            let member = |name: &&str| Member::new(Node::new(*name, address));
+            let view = View::new(1, members.iter().map(member).collect());
+            let mut backlogs = ready(now);
+            backlogs.set_view(now, Arc::new(view));
+            backlogs.keep_superseded(now, gone(), Some(&sender_state));
+            backlogs.review(now + Duration::from_secs(seconds));
+            let statuses = backlogs.statuses();
+            Vec::from_iter(statuses.map(|status| (status.name, status.records, status.is_awaited)))
+        };
+        assert_eq!(listed(&["a", "b"], 21), [("b#3".into(), 5, true)]);
+        assert_eq!(listed(&["a", "b"], 22), []);
+        assert_eq!(listed(&["a", "b", "holder"], 0), []);
     }
 }
