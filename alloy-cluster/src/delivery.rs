@@ -15,6 +15,9 @@
 //!              +----------|----- batches --------->  adopted log --> gate --> destination
 //! ```
 //!
+//! The gate holds a record while another member [has an older one](crate::handovers#the-backlogs) of the same key. A pipeline
+//! [with positions](PipelineBuilder::with_positions) makes no copies, because the next owner reads the records again.
+//!
 #![doc = include_str!("dispatch/dispatcher/protocol.md")]
 
 pub use crate::dispatch::dispatcher::{

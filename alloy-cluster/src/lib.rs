@@ -57,6 +57,10 @@ pub use delivery::{Outgoing, Output, Pipeline};
 pub use self::{handovers::*, jobs::*, membership::*, network::*, ownership::*};
 
 /// A [`Worker`] runs jobs that have a state but no records. Stores keep these states on disk.
+///
+/// A job saves its state, such as a cursor, with [`KeyState`], and returns when its [`StopSignal`] asks for that. The next
+/// owner of the key starts with that state. A [`WorkerHandle`] changes the keys and reports on them while the worker runs.
+/// The module [`handovers`] explains how a key moves, and the [first page](crate#one-leader) has a program.
 pub mod jobs {
     pub use crate::handover::store::{SavedState, StateFile, StateFolder, StateStore};
     #[cfg(feature = "tokio")]
@@ -67,6 +71,10 @@ pub mod jobs {
 }
 
 /// The handle to a node ([`Cluster`]), its sockets, and the driver that serves them. A [`KeyRing`] encrypts packets and streams.
+///
+/// [`Cluster::builder`] binds the sockets, and returns the handle and its [`Driver`]. Run the driver in a task of its own:
+/// without it, the node answers no other member. The members need UDP for their probes, and TCP for larger messages.
+/// The module [`membership`] explains the protocol, and the [first page](crate#which-keys-are-mine) has a program.
 pub mod network {
     #[cfg(feature = "tokio")]
     #[doc(hidden)]
