@@ -175,15 +175,6 @@ impl Tail {
         Ok(false)
     }
 
-    /// Returns the position of a lingering file that is back at the path, as when a link returns to its earlier target.
-    pub(super) fn position_of_returned(&self, opened: &Opened) -> Option<Position> {
-        let is_set_back = self.pending.lingering.as_ref()?.is_set_back;
-        let tail = self.lingering(self.slot_of(opened.seen.identity.inode)?)?;
-        // While the file is open, no other file can get its inode.
-        let position = tail.state.open()?.follower.position();
-        (*opened.path == *self.claims.path && !is_set_back).then_some(position)
-    }
-
     /// Returns the slots and the positions of the lingering files.
     pub(crate) fn lingering_positions(&self) -> impl Iterator<Item = (Slot, Position)> {
         Slot::all().filter_map(|slot| Some((slot, self.lingering(slot)?.position()?)))
