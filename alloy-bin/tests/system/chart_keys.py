@@ -197,7 +197,10 @@ def the_same_values_give_the_same_pods(release: Installation) -> None:
 
 def an_older_agent_gets_a_file_of_keys_only_if_it_exists(release: Installation) -> None:
     older = "--set=image.tag=0.5.0"
-    same("keys-file" in release.helm("template", CLUSTER, older), False)
+    older_tags = ["0.5", "v0.4.0", "0.5.0-arm64", f"0.5.0@sha256:{'0' * 64}"]
+    for tag in [*older_tags, "0.6.0", "0.50.0", "10.5.0"]:
+        rendered = release.helm("template", CLUSTER, f"--set-string=image.tag={tag}")
+        same((tag, "keys-file" in rendered), (tag, tag not in older_tags))
     release.install(CLUSTER, NO_KEY, older)
     release.helm("upgrade", CLUSTER, older)
     same("keys-file" in release.helm("get manifest"), False)

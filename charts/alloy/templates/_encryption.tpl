@@ -22,7 +22,7 @@
 
 {{- /* "true" if the image's tag names an agent before 0.6.0, which does not start while its file of keys is missing. */}}
 {{- define "alloy.needsKeysFile" -}}
-{{- if regexMatch `:v?0\.[1-5]\.\d+(-[a-z]+)?$` (include "alloy.image" .) }}true{{ end -}}
+{{- if regexMatch `:v?0\.[1-5]([.@-][^/]*)?$` (include "alloy.image" .) }}true{{ end -}}
 {{- end }}
 
 {{- /* "true" if the pods mount the generated Secret. They do so whether it exists or not, and use its key if it does.
