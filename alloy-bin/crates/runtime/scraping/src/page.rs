@@ -110,6 +110,8 @@ pub(super) struct Counts {
     pub(super) repeated: usize,
     /// The age of the newest sample that has its own timestamp.
     pub(super) least_age_ms: Option<i64>,
+    /// True if relabeling has dropped a new series that shows an exporter.
+    pub(super) drops_exporter_info: bool,
 }
 
 /// The parameters for reading a page.

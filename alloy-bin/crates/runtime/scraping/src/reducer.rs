@@ -95,6 +95,14 @@ pub struct ScrapeResult {
     pub time_ms: i64,
     /// The reason for the batch.
     pub kind: BatchKind,
+    /// True if relabeling has dropped a new series of which [`is_exporter_info`] is true.
+    pub drops_exporter_info: bool,
+}
+
+/// Returns true for the metric by which an exporter names itself, such as `mysqld_exporter_build_info`.
+#[doc(hidden)]
+pub fn is_exporter_info(name: &str) -> bool {
+    name.ends_with("_exporter_build_info")
 }
 
 /// The reason for a batch.

@@ -11,6 +11,7 @@
 use crate::plan::Plan;
 use alloy_formats::ByHash;
 use alloy_formats::telemetry::KnownSamples;
+use alloy_scraping::internal::ScrapeResult;
 
 /// The largest first value that is taken for first events. It bounds the jump that an old counter can cause.
 pub(crate) const FIRST_EVENTS_MAX: f64 = 10_000.0;
@@ -57,8 +58,9 @@ impl FirstValues {
         &self,
         groups: &[(&Plan, &KnownSamples)],
         has_last: impl Fn(u64) -> bool,
-        scrape_ms: i64,
+        result: ScrapeResult,
     ) -> Judgement {
+        let scrape_ms = result.time_ms;
         let (mut starts_ms, mut are_first_values_small) = (Vec::new(), true);
         for (plan, samples) in groups {
             let value = |place: &u32| samples.points[*place as usize].1;
@@ -74,7 +76,9 @@ impl FirstValues {
             scrape_ms,
             is_new_process: !starts_ms.is_empty()
                 && starts_ms.iter().all(|one| recent_ms.contains(one)),
-            is_exporter: self.is_exporter || groups.iter().any(|(plan, _)| plan.is_exporter),
+            is_exporter: self.is_exporter
+                || result.drops_exporter_info
+                || groups.iter().any(|(plan, _)| plan.is_exporter),
             are_first_values_small,
         }
     }

@@ -18,6 +18,7 @@ use alloy_formats::telemetry::{
     CUSTOM_BUCKETS_SCHEMA, KnownSamples, Labels, LabelsRef, Metadata, NativeHistogram, Place,
     STALE_NAN, SampleBatch,
 };
+use alloy_scraping::internal::is_exporter_info;
 
 /// The meaning of each place of a group.
 #[derive(Default)]
@@ -164,7 +165,7 @@ impl Planner<'_> {
         if name == "process_start_time_seconds" && role != Role::Ended {
             plan.process_starts.push(plan.roles.len() as u32);
         }
-        plan.is_exporter |= name.ends_with("_exporter_build_info");
+        plan.is_exporter |= is_exporter_info(name);
         plan.fingerprints.push(series.fingerprint);
         plan.roles.push(role);
         if self.arguments.series_limit.is_some() {

@@ -271,7 +271,7 @@ impl Target {
             let absent = self.absent.get(&fingerprint);
             absent.is_some_and(|absent| absent.state.last.is_some())
         };
-        let judgement = first_values.map(|all| all.judge(&new, has_last, result.time_ms));
+        let judgement = first_values.map(|all| all.judge(&new, has_last, result));
         for (id, plan) in plans {
             self.attach(
                 id,

@@ -11,6 +11,7 @@ use super::renames::NewRenames;
 use super::{Counts, PageError, Reading};
 use crate::group::Group;
 use crate::policy::{NamePolicy, TimestampPolicy};
+use crate::reducer::is_exporter_info;
 use crate::shape::{Shapes, Twice};
 use alloy_formats::telemetry::{AHEAD_MS_MAX, Extras, LabelsRef, MetricType, SampleBatch};
 use alloy_formats::{Format, Item, PageSink, Series, Statement};
@@ -128,6 +129,7 @@ impl<'a> Reader<'a> {
             .map_or(Some(before), |outcome| outcome.labels(before))
         else {
             self.counts.relabeled -= 1;
+            self.counts.drops_exporter_info |= before.get("__name__").is_some_and(is_exporter_info);
             self.new
                 .dropped
                 .extend(self.failed.is_none().then_some(line));

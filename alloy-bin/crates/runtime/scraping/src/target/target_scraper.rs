@@ -245,7 +245,12 @@ impl TargetScraper {
             self.settings.limits.timeout.as_secs_f64(),
         ];
         let batch = followed.into_batch(&own, reading);
-        (self.finish(batch, ScrapeResult { time_ms, kind }), samples)
+        let result = ScrapeResult {
+            time_ms,
+            kind,
+            drops_exporter_info: counts.drops_exporter_info,
+        };
+        (self.finish(batch, result), samples)
     }
 
     /// Passes a batch through the reducer, and gives it the target's lane.
@@ -283,6 +288,7 @@ impl TargetScraper {
             ScrapeResult {
                 time_ms: at_ms,
                 kind: BatchKind::Removal,
+                drops_exporter_info: false,
             },
         )
     }

@@ -103,17 +103,21 @@ fn the_old_counters_of_a_new_exporter_cause_no_jump() {
 
 #[test]
 fn an_exporter_that_reaches_its_system_again_causes_no_jump() {
-    for (info, expected) in [
-        ("app_build_info 1\n", "37"),
-        ("mysqld_exporter_build_info 1\n", "0"),
+    let dropping = r#"rule { source_labels = ["__name__"]; regex = ".*_info"; action = "drop" }"#;
+    for (info, rules, expected) in [
+        ("app_build_info 1\n", "", "37"),
+        ("app_build_info 1\n", dropping, "37"),
+        ("mysqld_exporter_build_info 1\n", "", "0"),
+        ("mysqld_exporter_build_info 1\n", dropping, "0"),
     ] {
         let mut a = Member::new("a", SUM);
+        a.options.settings.rules = alloy_scraping::SeriesRules::new(decode(rules).unwrap().2);
         // A long page has several groups, and the first one does not change.
         let others = String::from_iter((0..3000).map(|number| format!("other_{number} 1\n")));
         let page = info.to_owned() + &others;
         a.scrape("1", &page);
         a.scrape("1", &(page + &counter(37)));
-        assert_eq!(total(&mut a, "c/a"), expected, "{info}");
+        assert_eq!(total(&mut a, "c/a"), expected, "{info}{rules}");
     }
 }
 
