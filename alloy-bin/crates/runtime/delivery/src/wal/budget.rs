@@ -211,7 +211,9 @@ mod tests {
             .expect_err("there is no room")
             .to_string();
         assert!(
-            error.starts_with("3 logs share 11MiB of --storage.max-size, and each needs 5MiB"),
+            error.starts_with(
+                "3 WALs share 11MiB of --storage.max-size, and each needs at least 5MiB"
+            ),
             "{error}"
         );
 
