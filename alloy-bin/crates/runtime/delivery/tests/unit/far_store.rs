@@ -144,12 +144,13 @@ async fn most_at_the_end(outbox: &Outbox, store: &Store) -> usize {
 
 #[tokio::test]
 async fn a_few_failures_do_not_end_the_parallel_requests() {
-    for status in [503, 429] {
+    // One 429 in 20 requests recurs often enough to show a rate limit, whose size depends on the speed of the machine.
+    for (status, period) in [(503, 20), (429, 40)] {
         let (world, store) = start().await;
         let mut requests = 0;
         store.fail_with(status, move |_| {
             requests += 1;
-            requests % 20 == 1
+            requests % period == 1
         });
         let most = most_at_the_end(&world.open().await, &store).await;
         assert!(most >= 8, "{status}: {most}");
