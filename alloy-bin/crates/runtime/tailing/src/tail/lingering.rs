@@ -93,6 +93,8 @@ pub(super) struct Lingerer {
     filled_since: Option<Instant>,
     /// True while the ledger gives the file to this tail.
     has_claim: bool,
+    /// True once the file has changed without growing.
+    pub(super) is_rewritten: bool,
     has_ended: bool,
 }
 
@@ -173,6 +175,19 @@ impl Tail {
             }
         }
         Ok(false)
+    }
+
+    /// Returns the position of a lingering file that is back at the path, as when a link returns to its earlier target.
+    /// A file that was written without growing has none, because its first and last bytes may be the same by chance.
+    pub(super) fn position_of_returned(&self, opened: &Opened) -> Option<Position> {
+        let is_set_back = self.pending.lingering.as_ref()?.is_set_back;
+        let tail = self.lingering(self.slot_of(opened.seen.identity.inode)?)?;
+        // While the file is open, no other file can get its inode.
+        let open = tail.state.open()?;
+        let is_rewritten = tail.pending.lingerer.as_ref()?.is_rewritten
+            || opened.seen.is_rewritten_since(&open.compared?);
+        (*opened.path == *self.claims.path && !is_set_back && !is_rewritten)
+            .then(|| open.follower.position())
     }
 
     /// Returns the slots and the positions of the lingering files.
@@ -272,6 +287,7 @@ impl Tail {
             from: tail.position().map_or(0, |position| position.offset),
             filled_since: None,
             has_claim: false,
+            is_rewritten: false,
             has_ended: false,
         });
         let lingering = self.pending.lingering.get_or_insert_default();

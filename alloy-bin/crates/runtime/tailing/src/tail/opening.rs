@@ -341,15 +341,17 @@ impl Tail {
             true => Claim::Granted,
             false => self.claim(seen.identity.inode),
         };
-        let mut position = match claim {
+        let read_to = match claim {
             Claim::Held => return Ok(None),
-            Claim::ReadTo(other) if is_further(&other) => Position {
-                identity: seen.identity,
-                last_ns: own.last_ns.max(other.last_ns),
-                ..other
-            },
-            Claim::ReadTo(_) | Claim::Granted => own,
+            Claim::ReadTo(other) => Some(other),
+            Claim::Granted if own.offset == 0 => self.position_of_returned(&opened),
+            Claim::Granted => None,
         };
+        let mut position = read_to.filter(is_further).map_or(own, |other| Position {
+            identity: seen.identity,
+            last_ns: own.last_ns.max(other.last_ns),
+            ..other
+        });
         self.claims.note_birth(seen.identity.inode, birth);
         let previous = self.state.begin();
         if let Begin::At(last) = previous {

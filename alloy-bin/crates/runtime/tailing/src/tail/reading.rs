@@ -137,8 +137,12 @@ impl Tail {
         };
         let (before, position) = (open.follower.position(), open.position());
         let seen = open.content.look()?;
-        if self.pending.lingerer.is_none() {
-            self.file_metrics.file_bytes.store(seen.size, Relaxed);
+        match &mut self.pending.lingerer {
+            Some(lingerer) => {
+                let earlier = open.compared;
+                lingerer.is_rewritten |= earlier.is_some_and(|one| seen.is_rewritten_since(&one));
+            }
+            None => self.file_metrics.file_bytes.store(seen.size, Relaxed),
         }
         let is_changed = open.compared.is_some_and(|compared| compared != seen);
         if is_changed {

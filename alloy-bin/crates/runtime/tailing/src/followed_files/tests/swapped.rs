@@ -32,3 +32,69 @@ async fn a_folder_or_a_link_that_is_replaced_every_few_seconds_loses_no_line() {
         running.stop().await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_link_that_returns_gives_only_the_lines_that_were_not_sent() {
+    // The first target goes on, or it was written anew while the link led elsewhere.
+    for (text, last) in [("0\n1\n3\n", 3), ("3\n4\n5\n", 5)] {
+        let folder = tempfile::tempdir_in("/dev/shm").unwrap();
+        let path = |name: &str| folder.path().join(name);
+        let link_to = |release: &str| {
+            std::os::unix::fs::symlink(path(release), path("next")).unwrap();
+            fs::rename(path("next"), path("current")).unwrap();
+        };
+        let world = World::new(&[]);
+        let log = target(&folder, "current/app.log");
+        world.change(|arguments| arguments.targets.push(log.into()));
+        let running = world.run();
+        for (release, lines) in [("first", "0\n1\n"), ("second", "2\n")] {
+            fs::create_dir(path(release)).unwrap();
+            fs::write(path(release).join("app.log"), lines).unwrap();
+            link_to(release);
+            pass(10).await;
+        }
+        world.assert_lines(0..=2);
+        fs::write(path("first/app.log"), text).unwrap();
+        link_to("first");
+        pass(10).await;
+        world.assert_lines(0..=last);
+        running.stop().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_link_that_returns_to_a_rewritten_file_loses_no_line_in_its_middle() {
+    // The file gets a further line, after the agent has seen it rewritten. Or the link returns at once.
+    for (pause, further) in [(10, "4\n"), (0, "")] {
+        let folder = tempfile::tempdir_in("/dev/shm").unwrap();
+        let path = |name: &str| folder.path().join(name);
+        let link_to = |name: &str| {
+            std::os::unix::fs::symlink(path(name), path("next")).unwrap();
+            fs::rename(path("next"), path("app.log")).unwrap();
+        };
+        let banner = "9\n".repeat(1024);
+        fs::write(path("first"), format!("{banner}1\n{banner}")).unwrap();
+        fs::write(path("second"), "2\n").unwrap();
+        let world = World::new(&[]);
+        let log = target(&folder, "app.log");
+        world.change(|arguments| arguments.targets.push(log.into()));
+        let running = world.run();
+        for name in ["first", "second"] {
+            link_to(name);
+            pass(10).await;
+        }
+        let mut first = fs::File::options().write(true).open(path("first")).unwrap();
+        write!(first, "{banner}3\n{banner}").unwrap();
+        // The times of files are too coarse for the pauses of this test.
+        let later = std::time::SystemTime::now() + Duration::from_secs(1);
+        first.set_modified(later).unwrap();
+        pass(pause).await;
+        first.write_all(further.as_bytes()).unwrap();
+        link_to("first");
+        pass(10).await;
+        let mut lines = world.receiver.lines();
+        lines.retain(|line| line != "9");
+        assert_eq!(lines.concat(), format!("123{}", further.trim()));
+        running.stop().await;
+    }
+}
