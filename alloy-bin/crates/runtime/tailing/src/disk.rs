@@ -44,6 +44,12 @@ pub(super) fn look(path: &Path) -> io::Result<Seen> {
     seen(&std::fs::metadata(path)?)
 }
 
+/// Returns the identity of the file or folder to which a path leads.
+pub(super) fn identify(path: &Path) -> io::Result<Identity> {
+    before_access();
+    Ok(identity(&std::fs::metadata(path)?))
+}
+
 /// Looks at an open file.
 pub(super) fn look_open(file: &File) -> io::Result<Seen> {
     before_access();
@@ -62,15 +68,18 @@ fn seen(metadata: &Metadata) -> io::Result<Seen> {
             format!("it is {kind}, not a regular file"),
         ));
     }
-    let identity = Identity {
-        device: metadata.dev(),
-        inode: metadata.ino(),
-    };
     Ok(Seen {
-        identity,
+        identity: identity(metadata),
         size: metadata.len(),
         modified: metadata.modified()?,
     })
+}
+
+fn identity(metadata: &Metadata) -> Identity {
+    Identity {
+        device: metadata.dev(),
+        inode: metadata.ino(),
+    }
 }
 
 /// Opens a regular file.

@@ -31,8 +31,9 @@ use alloy_component::{Condition, Fanout, Fault};
 use alloy_formats::telemetry::{Labels, LogBatch};
 use alloy_ownership::Keeper;
 use alloy_system::{finished, join};
+use folders::Folders;
 use leaving::Leaving;
-use sweep::Looks;
+use sweep::Swept;
 
 const UNREADABLE: Fault = Fault::error(
     "File unreadable",
@@ -50,6 +51,7 @@ const MISSING_GLOB: Fault = Fault::warning(
     "Add `file_match { enabled = true }`, or pass the targets through `local.file_match`.",
 );
 
+mod folders;
 mod leaving;
 mod sweep;
 #[cfg(test)]
@@ -61,12 +63,8 @@ pub(crate) const READERS_MAX: usize = 64;
 /// The maximum time for reading the rest of a file that is no longer a target.
 const FINISH_MAX: Duration = Duration::from_secs(30);
 
-/// A watched file is still checked, because the kernel does not report that a folder or a link on its path is replaced.
-/// The interval is this time for each file of the pool, which makes 500 checks a second.
-const WATCHED_POLL_EACH: Duration = Duration::from_millis(2);
-
-/// The longest such interval. With it, 10,000 files take 2,000 checks a second.
-const WATCHED_POLL_MAX: Duration = Duration::from_secs(5);
+/// The interval at which a watched file is still checked, because the kernel does not report all changes.
+const WATCHED_POLL: Duration = Duration::from_secs(30);
 
 /// The interval at which rotated files that are no longer read are checked for lines.
 const GIVEN_UP_POLL: Duration = Duration::from_secs(5);
@@ -138,6 +136,7 @@ pub struct Pool {
     due: BTreeSet<(Instant, u64)>,
     /// `None` if the system has no more watches, so all files are checked regularly.
     watches: Option<Watches>,
+    folders: Folders,
     ledger: Arc<Ledger>,
     /// The labels of repeated batches, for the few files whose labels have changed since.
     earlier_labels: BTreeMap<u64, EarlierLabels>,
@@ -146,7 +145,7 @@ pub struct Pool {
     /// Files with data to read, first come, first served.
     ready: VecDeque<u64>,
     readers: JoinSet<Option<Done>>,
-    sweep: Option<JoinHandle<Looks>>,
+    sweep: Option<JoinHandle<Swept>>,
     sweep_at: Instant,
     events: mpsc::Receiver<Report>,
     stopped: VecDeque<Event>,
@@ -205,6 +204,7 @@ impl Pool {
             files: BTreeMap::new(),
             due: BTreeSet::new(),
             watches: Watches::new().inspect_err(note_no_instance).ok(),
+            folders: Folders::default(),
             ledger: Arc::default(),
             earlier_labels: BTreeMap::new(),
             ready: VecDeque::new(),
@@ -346,7 +346,7 @@ impl Pool {
                 return Report::Event(event);
             }
             let is_sweeping = self.sweep.is_some();
-            let next_sweep = self.due.first().map(|(due, _)| self.sweep_at.max(*due));
+            let next_sweep = self.next_sweep();
             tokio::select! {
                 biased;
                 // The pool itself holds a sender, so `recv` never returns `None`.
@@ -500,6 +500,7 @@ impl Pool {
             watches.remove(watch, key);
         }
         if let Some(tail) = file.tail {
+            self.folders.remove(tail.path(), key);
             self.stopped.push_back(Event::Stopped {
                 key,
                 position: tail.position(),

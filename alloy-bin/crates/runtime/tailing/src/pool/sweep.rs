@@ -6,21 +6,33 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use super::{Leaving, Pool, PoolOptions, WATCHED_POLL_EACH, WATCHED_POLL_MAX};
+use super::folders::folder_of;
+use super::{Leaving, Pool, PoolOptions, WATCHED_POLL};
+use crate::Identity;
 use crate::disk::{self, Seen};
 use crate::watches::{Setter, Watch, Watches};
 
 /// The results of a sweep.
-pub(super) type Looks = Vec<Look>;
+pub(super) struct Swept {
+    looks: Vec<Look>,
+    replaced_folders: Vec<Arc<Path>>,
+}
 
-pub(super) struct Look {
+struct Look {
     key: u64,
     seen: io::Result<Seen>,
-    /// The watch that was set on the file before it was checked.
-    watch: Option<Watch>,
+    /// The watch that was set on the file before it was checked, and the identity of its folder before that.
+    watch: Option<(Watch, Identity)>,
 }
 
 impl Pool {
+    /// Returns the time at which a file or the folders are due.
+    pub(super) fn next_sweep(&self) -> Option<Instant> {
+        let of_files = self.due.first().map(|(due, _)| *due);
+        let due = of_files.into_iter().chain(self.folders.deadline()).min()?;
+        Some(self.sweep_at.max(due))
+    }
+
     pub(super) fn start_sweep(&mut self) {
         let now = Instant::now();
         let PoolOptions {
@@ -39,38 +51,42 @@ impl Pool {
                 due.push((key, tail.shared_path(), setter.clone().filter(|_| is_idle)));
             }
         }
-        if due.is_empty() {
+        let check = self.folders.poll_check(now, poll_max);
+        if due.is_empty() && check.is_none() {
             return;
         }
         let look = move |(key, path, setter): (u64, Arc<Path>, Option<Setter>)| {
             // IMPORTANT: the watch is set before the look, so that later changes are reported.
-            let watch = setter.and_then(|setter| setter.set(&path));
+            let watch = setter.and_then(|setter| {
+                let folder = disk::identify(folder_of(&path)).ok()?;
+                Some((setter.set(&path)?, folder))
+            });
             Look {
                 key,
                 seen: disk::look(&path),
                 watch,
             }
         };
-        self.sweep = Some(alloy_system::spawn_blocking(move || {
-            due.into_iter().map(look).collect()
+        self.sweep = Some(alloy_system::spawn_blocking(move || Swept {
+            looks: due.into_iter().map(look).collect(),
+            replaced_folders: check.unwrap_or_default().find_replaced(),
         }));
     }
 
-    pub(super) fn handle_sweep(&mut self, looks: Looks) {
+    pub(super) fn handle_sweep(&mut self, swept: Swept) {
         self.sweep = None;
         let now = Instant::now();
         let poll_max = self.shared.options.poll_max;
-        let count = u32::try_from(self.files.len()).unwrap_or(u32::MAX);
-        let watched_poll = (WATCHED_POLL_EACH * count).min(WATCHED_POLL_MAX);
-        for Look { key, seen, watch } in looks {
+        for Look { key, seen, watch } in swept.looks {
             let file = self.files.get_mut(&key);
-            let is_caught_up = match (file.as_ref().and_then(|file| file.tail.as_ref()), seen) {
-                (Some(tail), Ok(seen)) => tail.is_caught_up(&seen),
-                _ => false,
-            };
+            let tail = file.as_ref().and_then(|file| file.tail.as_ref());
+            let caught_up = tail.filter(|tail| seen.is_ok_and(|seen| tail.is_caught_up(&seen)));
+            let is_caught_up = caught_up.is_some();
             let mut is_watched = false;
-            if let (Some(watches), Some(watch)) = (&mut self.watches, watch) {
-                is_watched = is_caught_up && watches.add(watch, key);
+            if let (Some(watches), Some((watch, folder))) = (&mut self.watches, watch) {
+                is_watched = caught_up
+                    .is_some_and(|tail| self.folders.add(tail.path(), folder, key))
+                    && watches.add(watch, key);
                 if !is_watched {
                     watches.remove(watch, key);
                 }
@@ -86,10 +102,11 @@ impl Pool {
                 continue;
             }
             file.error.clear();
-            file.watch = file.watch.or(watch.filter(|_| is_watched));
+            let new_watch = watch.filter(|_| is_watched).map(|(watch, _)| watch);
+            file.watch = file.watch.or(new_watch);
             file.wait = (file.wait * 2).min(poll_max);
             let wait = if file.watch.is_some() {
-                watched_poll.max(poll_max)
+                WATCHED_POLL.max(poll_max)
             } else {
                 file.wait
             };
@@ -99,5 +116,7 @@ impl Pool {
         if let Some(watches) = &mut self.watches {
             watches.settled();
         }
+        let replaced = self.folders.handle_replaced(&swept.replaced_folders);
+        self.handle_changed(Some(replaced));
     }
 }
