@@ -134,7 +134,7 @@
 //! | `appender.rs` | appending from async tasks, through a thread of the caller |
 //! | `log.rs`, `accepting.rs`, `commit.rs`, `rewrite.rs`, `read.rs`, `housekeeping.rs`, `draining.rs`, `closing.rs` | the log on disk |
 //! | `staging.rs`, `pool.rs` | records that are not yet on disk, recently written records, and their memory |
-//! | `segment.rs`, `frame.rs`, `segment_reader.rs` | the format on disk, and its reader |
+//! | `segment.rs`, `frame.rs`, `segment_reader.rs`, `segment_reader/seek.rs` | the format on disk, and its reader |
 //! | `handle.rs` | the file of a segment, which is closed when the segment is old |
 //! | `recovery.rs`, `recovery/headers.rs` | opening the files of a directory as a log |
 //! | `consumer.rs`, `cursors.rs`, `cursors/notes.rs` | consumers, and their two files |

@@ -155,16 +155,13 @@ impl Log {
         unreadable: Unreadable,
         collected: &mut Collected,
     ) -> Result<bool> {
-        let bytes = segment.extent().bytes;
+        let (from, limit) = (collected.next, collected.limit);
         let mut reader = match unreadable {
-            Unreadable::Error => {
-                SegmentReader::resume(segment, collected.next, bytes, map, &self.resumes)
+            Unreadable::Error => SegmentReader::resume(segment, from, limit, map, &self.resumes)?,
+            Unreadable::Gap => {
+                SegmentReader::over_unreadable(segment, from, segment.extent().bytes)
             }
-            Unreadable::Gap => SegmentReader::over_unreadable(segment, collected.next, bytes),
         };
-        if collected.limit.items <= 1 {
-            reader = reader.for_one_record();
-        }
         let mut noted = 0;
         while collected.next < end {
             match reader.step()? {
@@ -203,6 +200,12 @@ impl Log {
                         payload,
                     }));
                     collected.next = position + 1;
+                    // The next frame may be beyond the window, and need not be read to know that it is not wanted.
+                    if collected.items.len() >= limit.items && collected.next < end {
+                        let after = offset + header.frame_bytes() as u64;
+                        reader.leave(collected.next, after, &self.resumes);
+                        return Ok(false);
+                    }
                 }
                 Step::Damage(positions) => {
                     self.damaged(segment, positions.start..positions.end.min(end), collected);

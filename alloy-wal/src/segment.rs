@@ -266,6 +266,13 @@ impl Segment {
         index[after.saturating_sub(1)]
     }
 
+    /// Returns the first known record after `position`.
+    pub(crate) fn find_after(&self, position: Position) -> Option<IndexEntry> {
+        let index = lock(&self.index);
+        let after = index.partition_point(|entry| entry.position <= position);
+        index.get(after).copied()
+    }
+
     /// Adds the location of a record to the index, if the index has no entry near it.
     pub(crate) fn note(&self, entry: IndexEntry) {
         let mut index = lock(&self.index);

@@ -1,5 +1,7 @@
 //! Reads the frames of one segment through a window, and skips damaged ones.
 
+mod seek;
+
 use crate::sync::Mutex;
 use std::io;
 use std::ops::Range;
@@ -9,13 +11,13 @@ use bytes::{Bytes, BytesMut};
 use crate::frame::{self, ALIGNMENT, FRAME_HEADER, Header, Kind};
 use crate::segment::{IndexEntry, Segment, lock};
 use crate::storage::SegmentFile;
-use crate::{Error, Position, Result};
+use crate::{Error, Position, Read, Result};
 
 /// The number of bytes read at once. Reads of 1 MiB come within a third of the speed of memory;
 /// larger ones gain nothing.
 const WINDOW_BYTES: u64 = 1 << 20;
-/// The number of bytes read at once for a single record: about the distance of entries in the index.
-const SMALL_WINDOW_BYTES: u64 = 64 << 10;
+/// The factor by which the windows of a reader grow, if it has begun with a smaller one.
+const WINDOW_GROWTH: u64 = 4;
 
 /// The number of readers whose place in the middle of a segment is remembered. Each keeps its
 /// current window and the ones before it: 3 MiB, and more only if records are larger than a window.
@@ -46,6 +48,7 @@ struct Resume {
     offset: u64,
     window: Bytes,
     window_offset: u64,
+    window_bytes: u64,
     used: Vec<Bytes>,
 }
 
@@ -104,6 +107,7 @@ pub(crate) struct SegmentReader<'a> {
     map: bool,
     window: Bytes,
     window_offset: u64,
+    /// The size of the next window.
     window_bytes: u64,
     /// The previous windows. They are reused as soon as no caller holds a record of them.
     used: Vec<Bytes>,
@@ -151,12 +155,15 @@ impl<'a> SegmentReader<'a> {
     pub(crate) fn resume(
         segment: &'a Segment,
         from: Position,
-        end: u64,
+        limit: Read,
         map: bool,
         resumes: &Resumes,
-    ) -> SegmentReader<'a> {
+    ) -> Result<SegmentReader<'a>> {
+        let end = segment.extent().bytes;
         let Some(left) = resumes.take(segment.header.number, from) else {
-            return SegmentReader::new(segment, segment.find(from), end, map);
+            let mut reader = SegmentReader::new(segment, segment.find(from), end, map);
+            reader.seek(from, limit)?;
+            return Ok(reader);
         };
         let here = IndexEntry {
             position: left.position,
@@ -167,28 +174,15 @@ impl<'a> SegmentReader<'a> {
         // A mapped window of a file that was shortened meanwhile must not be touched.
         let window_end = left.window_offset + left.window.len() as u64;
         if segment.file.bytes().is_ok_and(|bytes| bytes < window_end) {
-            return reader;
+            return Ok(reader);
         }
-        SegmentReader {
+        Ok(SegmentReader {
             window: left.window,
             window_offset: left.window_offset,
+            window_bytes: left.window_bytes,
             used: left.used,
             ..reader
-        }
-    }
-
-    /// Returns the reader for a caller that wants only one record. If the caller has read the record
-    /// before this one, it probably wants the next ones too.
-    pub(crate) fn for_one_record(self) -> SegmentReader<'a> {
-        let window_bytes = if self.window.is_empty() {
-            SMALL_WINDOW_BYTES
-        } else {
-            WINDOW_BYTES
-        };
-        SegmentReader {
-            window_bytes,
-            ..self
-        }
+        })
     }
 
     /// Saves the state of this reader for the next one, which will begin with the record at this
@@ -201,6 +195,7 @@ impl<'a> SegmentReader<'a> {
             segment,
             window,
             window_offset,
+            window_bytes,
             used,
             ..
         } = self;
@@ -210,6 +205,7 @@ impl<'a> SegmentReader<'a> {
             offset,
             window,
             window_offset,
+            window_bytes,
             used,
         });
     }
@@ -321,6 +317,7 @@ impl<'a> SegmentReader<'a> {
             let loaded = self.load(range);
             self.window = loaded.map_err(|error| Error::io("read", &self.segment.name, error))?;
             self.window_offset = offset;
+            self.window_bytes = (WINDOW_GROWTH * self.window_bytes).min(WINDOW_BYTES);
         }
         // The file may be shorter than expected; the missing bytes then count as damage.
         Ok(

@@ -22,4 +22,5 @@ mod opening;
 mod outages;
 mod released;
 mod repeating;
+mod seeking;
 mod threads;

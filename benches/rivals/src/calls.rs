@@ -13,11 +13,15 @@ use commitlog::message::MessageSet;
 use rustix::time::{ClockId, clock_gettime};
 
 const ROUNDS: usize = 9;
+const RANDOM_READS: u64 = 50_000;
 const SMALL: &[&[u8]] = &[&[0x5a; 256]];
 const BATCH: &[&[u8]] = &[[0x5a; 1024].as_slice(); 64];
 
 /// Appends a batch, and syncs it if the work says so.
 type Append = Box<dyn Fn(&[&[u8]]) + Sync>;
+
+/// Reads and checks the record at a position. Returns its length.
+type ReadOne = Box<dyn Fn(u64) -> usize>;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Mode {
@@ -25,6 +29,8 @@ enum Mode {
     Unsynced,
     /// The batches are written before the clock runs. Then the log is opened, and all records are read and checked.
     Reopened,
+    /// Like `Reopened`, but single records are read at random positions.
+    Random,
 }
 
 struct Work {
@@ -41,33 +47,38 @@ struct Contender {
     open: fn(&Path, Mode) -> Append,
     /// Returns the number of records.
     read: fn(&Path) -> usize,
+    /// Opens the log for reads of single records.
+    open_random: Option<fn(&Path) -> ReadOne>,
 }
 
 /// Prints the median CPU time of each log, and the median ratio of ours to the best rival. The plain file is no rival: it
-/// has no checksums.
-pub fn run(directory: &Path) {
-    use Mode::{Reopened, Synced, Unsynced};
-    let contender = |name, modes, open, read| Contender {
+/// has no checksums. Only the rows with this text in their names are measured.
+pub fn run(directory: &Path, part_of_name: &str) {
+    use Mode::{Random, Reopened, Synced, Unsynced};
+    let contender = |name, modes, open, read, open_random| Contender {
         name,
         modes,
         open,
         read,
+        open_random,
     };
     let contenders = [
         contender(
             "alloy-wal",
-            &[Synced, Unsynced, Reopened][..],
+            &[Synced, Unsynced, Reopened, Random][..],
             alloy as fn(&Path, Mode) -> Append,
             read_alloy as fn(&Path) -> usize,
+            Some(random_alloy as fn(&Path) -> ReadOne),
         ),
-        contender("okaywal", &[Synced, Reopened], okaywal, read_okaywal),
+        contender("okaywal", &[Synced, Reopened], okaywal, read_okaywal, None),
         contender(
             "commitlog",
-            &[Unsynced, Reopened],
+            &[Unsynced, Reopened, Random],
             commitlog,
             read_commitlog,
+            Some(random_commitlog),
         ),
-        contender("a plain file", &[Synced, Unsynced], plain, |_| 0),
+        contender("a plain file", &[Synced, Unsynced], plain, |_| 0, None),
     ];
     let work = |name, mode, batch, batches, threads| Work {
         name,
@@ -98,7 +109,12 @@ pub fn run(directory: &Path) {
             1,
         ),
         work("reopen and read 96 MiB", Reopened, BATCH, 1536, 1),
+        work("50,000 random reads of 1 KiB", Random, BATCH, 1536, 1),
+        work("the same with 16 B to 2 KiB", Random, uneven_batch(), 24, 1),
     ] {
+        if !work.name.contains(part_of_name) {
+            continue;
+        }
         let round = |_| {
             contenders
                 .each_ref()
@@ -134,8 +150,32 @@ fn measure(contender: &Contender, work: &Work, directory: &Path) -> f64 {
             (contender.read)(own.path()),
             work.batches * work.batch.len()
         );
+    } else if let (Mode::Random, Some(open)) = (work.mode, contender.open_random) {
+        drop(append);
+        let read = open(own.path());
+        began = cpu_ms();
+        for seed in 0..RANDOM_READS {
+            let position = mix(seed) % (work.batches * work.batch.len()) as u64;
+            let record = work.batch[position as usize % work.batch.len()];
+            assert_eq!(read(position), record.len());
+        }
     }
     cpu_ms() - began
+}
+
+/// Returns 4,096 records of random lengths, 4 MiB together.
+fn uneven_batch() -> &'static [&'static [u8]] {
+    static BYTES: [u8; 2048] = [0x5a; 2048];
+    let record = |seed| &BYTES[..16 + mix(seed) as usize % 2032];
+    (0..4096).map(record).collect::<Vec<_>>().leak()
+}
+
+/// Returns the number that splitmix64 makes of a seed.
+fn mix(seed: u64) -> u64 {
+    let mut mixed = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    mixed ^ (mixed >> 31)
 }
 
 fn cpu_ms() -> f64 {
@@ -179,6 +219,17 @@ fn read_alloy(directory: &Path) -> usize {
         next = last.position + 1;
     }
     next as usize
+}
+
+fn random_alloy(directory: &Path) -> ReadOne {
+    let log = Log::open(directory, Options::default()).expect("opens");
+    let one = Read { items: 1, bytes: 0 };
+    Box::new(
+        move |position| match &log.read(position, one).expect("readable")[..] {
+            [Item::Record(record)] => record.payload.len(),
+            other => panic!("{other:?} is not one record"),
+        },
+    )
 }
 
 /// Counts the records that okaywal recovers.
@@ -231,6 +282,7 @@ fn read_okaywal(directory: &Path) -> usize {
 fn open_commitlog(directory: &Path) -> commitlog::CommitLog {
     let mut options = commitlog::LogOptions::new(directory);
     options.segment_max_bytes(64 << 20);
+    options.message_max_bytes(16 << 20);
     commitlog::CommitLog::new(options).expect("opens")
 }
 
@@ -253,6 +305,18 @@ fn read_commitlog(directory: &Path) -> usize {
         next += messages.len() as u64;
     }
     next as usize
+}
+
+fn random_commitlog(directory: &Path) -> ReadOne {
+    let log = open_commitlog(directory);
+    Box::new(move |position| {
+        // The limit has room for the largest record with its header.
+        let limit = commitlog::ReadLimit::max_bytes(2100);
+        let messages = log.read(position, limit).expect("readable");
+        let message = messages.iter().next().expect("a record");
+        assert!(message.verify_hash());
+        message.payload().len()
+    })
 }
 
 fn plain(directory: &Path, mode: Mode) -> Append {

@@ -20,7 +20,8 @@ use benches::wal::{Candidate, Case, Subject};
 
 fn main() {
     if std::env::args().any(|argument| argument == "calls") {
-        return calls::run(&std::env::temp_dir());
+        let part_of_name = std::env::args().nth(2).unwrap_or_default();
+        return calls::run(&std::env::temp_dir(), &part_of_name);
     }
     if std::env::args().any(|argument| argument == "reopen") {
         return replay::run(1, &std::env::temp_dir());
