@@ -64,7 +64,8 @@ impl CursorFile {
             generation,
             condition,
             is_name_pending: false,
-            last_save: None,
+            last_saves: [None, None],
+            last_end: 0,
         })
     }
 }

@@ -446,3 +446,49 @@ fn records_outlive_their_segment() {
         assert_genuine(record);
     }
 }
+
+#[test]
+fn a_release_saves_the_end_of_a_growing_log_rarely_and_a_cut_is_still_reported() {
+    let directory = tempfile::tempdir().expect("a folder");
+    let log = Log::open(directory.path(), options()).expect("opens");
+    let consumer = log.consumer("keeper", Start::Oldest).expect("created");
+    let syncs_of_release = || {
+        let before = log.file_syncs();
+        log.release(0).expect("the disk works");
+        log.file_syncs() - before
+    };
+    let grow = |records| {
+        append(&log, records).expect("room");
+        log.sync().expect("the disk works");
+        syncs_of_release()
+    };
+    // The first two saves bring the new segment into both slots.
+    assert_eq!([1; 5].map(grow), [1, 1, 0, 0, 0]);
+    log.acknowledge(consumer, 0..1).expect("is written");
+    assert_eq!([1; 3].map(grow), [1, 1, 0], "a cursor never waits");
+    let resting = [(); 3].map(|()| syncs_of_release());
+    assert_eq!(resting, [1, 1, 0], "a log that rests is saved");
+    let long = vec![0; 1 << 20];
+    log.append(&[&long], 0).expect("room");
+    assert_eq!(
+        [1; 4].map(grow),
+        [1, 1, 0, 0],
+        "so is one that has grown much"
+    );
+
+    // This copy is what a kill leaves.
+    let copy = tempfile::tempdir().expect("a folder");
+    for entry in fs::read_dir(directory.path()).expect("readable") {
+        let entry = entry.expect("readable");
+        fs::copy(entry.path(), copy.path().join(entry.file_name())).expect("copied");
+    }
+    let (path, offset) = find(copy.path(), 12);
+    let file = OpenOptions::new().write(true).open(path).expect("opens");
+    file.set_len(offset).expect("shortened");
+    let log = Log::open(copy.path(), options()).expect("opens");
+    let lost = Gap {
+        positions: 12..13,
+        reason: GapReason::Damaged,
+    };
+    assert_eq!(read_all(&log, 12).expect("readable"), [Item::Gap(lost)]);
+}
