@@ -341,10 +341,13 @@ impl Tail {
             true => Claim::Granted,
             false => self.claim(seen.identity.inode),
         };
+        // A file that returns may also begin with the lines of the one in between, if that was an older copy of it.
+        let is_other =
+            matches!(begin, Begin::At(last) if last.identity.inode != seen.identity.inode);
         let read_to = match claim {
             Claim::Held => return Ok(None),
             Claim::ReadTo(other) => Some(other),
-            Claim::Granted if own.offset == 0 => self.position_of_returned(&opened),
+            Claim::Granted if own.offset == 0 || is_other => self.position_of_returned(&opened),
             Claim::Granted => None,
         };
         let mut position = read_to.filter(is_further).map_or(own, |other| Position {

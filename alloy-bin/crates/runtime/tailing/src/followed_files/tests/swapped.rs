@@ -98,3 +98,34 @@ async fn a_link_that_returns_to_a_rewritten_file_loses_no_line_in_its_middle() {
         running.stop().await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_link_that_returns_from_an_older_copy_sends_only_the_lines_of_that_again() {
+    let folder = tempfile::tempdir_in("/dev/shm").unwrap();
+    let path = |name: &str| folder.path().join(name);
+    let link_to = |release: &str| {
+        std::os::unix::fs::symlink(path(release), path("next")).unwrap();
+        fs::rename(path("next"), path("current")).unwrap();
+    };
+    let world = World::new(&[]);
+    let log = target(&folder, "current/app.log");
+    world.change(|arguments| arguments.targets.push(log.into()));
+    let running = world.run();
+    for (release, count) in [("original", 130), ("copy", 50)] {
+        fs::create_dir(path(release)).unwrap();
+        let lines: Vec<String> = (0..count).map(|number| format!("{number}\n")).collect();
+        fs::write(path(release).join("app.log"), lines.concat()).unwrap();
+        link_to(release);
+        pass(10).await;
+    }
+    link_to("original");
+    fs::remove_dir_all(path("copy")).unwrap();
+    pass(10).await;
+    let original = fs::File::options()
+        .append(true)
+        .open(path("original/app.log"));
+    original.unwrap().write_all(b"130\n").unwrap();
+    pass(10).await;
+    world.assert_lines((0..130).chain(0..50).chain([130]));
+    running.stop().await;
+}
