@@ -11,9 +11,6 @@
 //! assigned. A file of notes is therefore never older than the last opening, nor than the last
 //! removal of a consumer.
 //!
-//! While only the end of the durable log changes, a release writes it to `NOTES`. `CURSORS` gets it after each MiB, with each
-//! new segment, and when the log rests.
-//!
 //! Each file has two slots of equal size, which are overwritten in turn, so that one of them is
 //! intact at any moment. The files have their full length from the beginning, so that saving
 //! cursors, and with it freeing segments, needs no space. A file is replaced by a new one if names
@@ -59,8 +56,6 @@ const SLOT_BYTES: u32 = 8 << 10;
 pub(crate) const CURSOR_FILES_BYTES: u64 = 3 * 2 * SLOT_BYTES as u64;
 /// The largest slot size: 64 consumers with 16,384 ranges each.
 const SLOT_BYTES_MAX: u32 = 32 << 20;
-/// The number of bytes by which the saved end of a growing log may be behind. Opening the log reads them in a millisecond.
-const UNSAVED_END_BYTES_MAX: u64 = 1 << 20;
 
 /// The place at which recovery begins to scan: the beginning of a frame that was durable, or the
 /// end of the last one.
@@ -312,10 +307,8 @@ pub(crate) struct CursorFile {
     condition: Condition,
     /// True from the renaming of a synced file until its directory is synced.
     is_name_pending: bool,
-    /// The contents of both slots as far as they are known, the newest one first.
-    last_saves: [Option<Box<Saved>>; 2],
-    /// The end of the durable log at the last call of [`CursorFile::may_wait`].
-    last_end: Position,
+    /// The content of the last save, and whether the save before it had the same.
+    last_save: Option<(Vec<u8>, bool)>,
 }
 
 /// The known condition of an open file.
@@ -367,8 +360,7 @@ impl CursorFile {
                 generation,
                 condition,
                 is_name_pending: false,
-                last_saves: [None, None],
-                last_end: 0,
+                last_save: None,
             },
         ))
     }
@@ -418,8 +410,7 @@ impl CursorFile {
             generation: saved.generation,
             condition: Condition::Sound,
             is_name_pending: place.synced,
-            last_saves: [None, None],
-            last_end: 0,
+            last_save: None,
         })
     }
 
@@ -435,7 +426,7 @@ impl CursorFile {
     /// Saves the cursors; in `CURSORS` durably. If this fails, a later crash leaves either the last
     /// successful save or this one.
     pub(crate) fn save(&mut self, storage: &dyn Storage, mut saved: Saved) -> Result<()> {
-        self.forget_last_save();
+        self.last_save = None;
         saved.generation = self.generation + 1;
         let mut bytes = saved.encode(self.slot_bytes);
         if self.condition != Condition::Sound || bytes.len() > self.slot_bytes as usize {
@@ -480,47 +471,22 @@ impl CursorFile {
     /// later costs nothing in a log that is idle. Returns true if it has written.
     pub(crate) fn save_changes(&mut self, storage: &dyn Storage, saved: Saved) -> Result<bool> {
         let content = saved.encode(0);
-        if self.are_both_slots(|last| last.encode(0) == content) {
+        let same = self.last_save.as_ref().filter(|(last, _)| *last == content);
+        if same.is_some_and(|(_, is_in_both)| *is_in_both) {
             return Ok(false);
         }
-        let before = self.last_saves[0].take();
-        self.save(storage, saved.clone())?;
+        let is_in_both = same.is_some();
+        self.save(storage, saved)?;
         // Ranges that were left out for lack of space have to be saved later.
         if content.len() <= self.slot_bytes as usize {
-            self.last_saves = [Some(Box::new(saved)), before];
+            self.last_save = Some((content, is_in_both));
         }
         Ok(true)
     }
 
-    /// Returns true if only the end of the durable log has changed, by little, and is still moving. That happens while records
-    /// come and none is acknowledged. Each write has a mark with that end, so saving it would double the syncs for little.
-    pub(crate) fn may_wait(&mut self, saved: &Saved) -> bool {
-        let is_moving =
-            std::mem::replace(&mut self.last_end, saved.hint.durable) < saved.hint.durable;
-        is_moving
-            && self.are_both_slots(|last| {
-                let is_near = last.hint.segment == saved.hint.segment
-                    && saved.hint.offset < last.hint.offset + UNSAVED_END_BYTES_MAX;
-                let hint = last.hint;
-                is_near
-                    && last.encode(0)
-                        == Saved {
-                            hint,
-                            ..saved.clone()
-                        }
-                        .encode(0)
-            })
-    }
-
-    fn are_both_slots(&self, test: impl Fn(&Saved) -> bool) -> bool {
-        self.last_saves
-            .iter()
-            .all(|last| last.as_deref().is_some_and(&test))
-    }
-
     /// Makes the next call of [`CursorFile::save_changes`] write.
     pub(crate) fn forget_last_save(&mut self) {
-        self.last_saves = [None, None];
+        self.last_save = None;
     }
 
     /// Marks the file as outdated, so that the next save creates a new one.

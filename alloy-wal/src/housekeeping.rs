@@ -87,8 +87,8 @@ impl Log {
     }
 
     fn try_save_durable_cursors(&self) -> Result<()> {
-        let mut guard = lock(&self.cursor_file);
-        let Some(file) = guard.as_mut() else {
+        let mut file = lock(&self.cursor_file);
+        let Some(file) = file.as_mut() else {
             return Err(Error::Closed);
         };
         let (snapshot, saved) = {
@@ -98,12 +98,6 @@ impl Log {
                 self.cursors_up_to(&state, state.watermarks.durable),
             )
         };
-        if file.may_wait(&saved) {
-            drop(guard);
-            // The notes have the end, too. They only help to report damage, so their failure must not stop a release.
-            let _ = self.note_all_cursors();
-            return Ok(());
-        }
         let durable = saved.hint.durable;
         if file.save_changes(&*self.storage(), saved)? {
             self.count_file_sync();

@@ -307,8 +307,7 @@ pub trait Wal: Send + Sync + 'static {
 
     /// Saves the cursors, frees the records that every consumer has passed, and applies the age
     /// limit as of `now_ms`. The call needs no free space, and works while `write` fails because
-    /// the disk is full. An idle [`Log`](crate::Log) writes nothing for it, and one that grows
-    /// without acknowledgements syncs its cursors only once for each MiB.
+    /// the disk is full. An idle [`Log`](crate::Log) writes nothing for it.
     fn release(&self, now_ms: u64) -> Result<Watermarks>;
 
     /// Prepares spare segments in advance. Call it now and then from a thread that may wait for the

@@ -64,8 +64,7 @@ impl CursorFile {
             generation,
             condition,
             is_name_pending: false,
-            last_saves: [None, None],
-            last_end: 0,
+            last_save: None,
         })
     }
 }
