@@ -44,7 +44,7 @@ pub fn now_ms() -> i64 {
 /// The slots of one owner, in order.
 pub(super) struct Schedule {
     slots: Slots,
-    /// The last slot that any owner has taken.
+    /// The last slot that any owner has taken, or that the clock has jumped over.
     done_ms: Option<i64>,
     next: Begin,
     /// True if the next slot had already passed when it was chosen.
@@ -90,8 +90,9 @@ impl Schedule {
 
     /// Returns the next action.
     pub(super) fn look(&mut self, now: Clocks) -> Step {
+        let unset_ms = self.last_look.wall_ms + now.uptime_ms - self.last_look.uptime_ms;
         if self.clock_was_set(now) {
-            self.choose_anew(now);
+            self.choose_anew(now, self.next.slot_ms <= unset_ms);
         } else if self.slots.after(self.next.slot_ms) <= now.wall_ms {
             // The agent or its machine was stopped for so long that this slot is missed.
             self.choose(now);
@@ -122,9 +123,14 @@ impl Schedule {
     pub(super) fn done(&mut self, slot_ms: i64, now: Clocks) {
         self.done_ms = Some(slot_ms);
         if self.clock_was_set(now) {
-            return self.choose_anew(now);
+            return self.choose_anew(now, false);
         }
         self.choose(now);
+    }
+
+    /// Returns the slot after which another run of the target on this agent goes on.
+    pub(super) fn done_ms(&self) -> Option<i64> {
+        self.done_ms
     }
 
     /// Chooses the next slot on a clock that was not set.
@@ -148,13 +154,19 @@ impl Schedule {
 
     /// Chooses the next slot after the clock was set. Slots that the clock jumped over do not count
     /// as missed, because they could not be taken. They are not caught up either, because all
-    /// targets of the agent would do this at the same time.
-    fn choose_anew(&mut self, now: Clocks) {
-        self.next = Begin {
-            slot_ms: self.slots.next(self.done_ms, now.wall_ms),
-            missed: 0,
+    /// targets of the agent would do this at the same time. Only a scrape that `is_due` without the
+    /// change takes the latest one.
+    fn choose_anew(&mut self, now: Clocks, is_due: bool) {
+        let latest_ms = self.slots.last(now.wall_ms);
+        let slot_ms = if is_due && self.done_ms != Some(latest_ms) {
+            latest_ms
+        } else {
+            self.slots.next(self.done_ms, now.wall_ms)
         };
+        self.next = Begin { slot_ms, missed: 0 };
         self.is_late = false;
+        let passed_ms = slot_ms - self.slots.interval_ms();
+        self.done_ms = self.done_ms.map(|done_ms| done_ms.max(passed_ms));
     }
 }
 
@@ -230,6 +242,42 @@ mod tests {
             let late = due_slots.iter().filter(|(_, due)| due.is_late).count();
             assert_eq!(late, 0, "{set_ms}: nothing is caught up");
         }
+    }
+
+    /// Returns a schedule that has just taken a slot, and the clocks after this time and this change.
+    fn after_a_slot(passed_ms: i64, set_ms: i64) -> (Schedule, Clocks) {
+        let slots = Slots::new(7, INTERVAL_MS);
+        let slot_ms = slots.after(1_700_000_000_000);
+        let at = |uptime_ms, set_ms| Clocks {
+            wall_ms: slots.begins_ms(slot_ms) + uptime_ms + set_ms,
+            uptime_ms,
+        };
+        let schedule = Schedule::new(slots, Some(slot_ms), at(0, 0));
+        (schedule, at(passed_ms, set_ms))
+    }
+
+    #[test]
+    fn a_change_of_the_clock_keeps_a_due_scrape_and_adds_none() {
+        for set_ms in [-HOUR_MS, -HOUR_MS + 7_000, HOUR_MS, HOUR_MS + 7_000] {
+            for (passed_ms, is_due) in [(INTERVAL_MS, true), (INTERVAL_MS / 2, false)] {
+                let (mut schedule, now) = after_a_slot(passed_ms, set_ms);
+                let step = schedule.look(now);
+                let is_taken = matches!(step, Step::Take(DueSlot { missed: 0, .. }));
+                assert_eq!(is_taken, is_due, "{set_ms} after {passed_ms}: {step:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_restart_catches_up_on_slots_that_have_passed_but_not_on_those_of_a_jump() {
+        let first_step = |passed_ms, set_ms| {
+            let (mut schedule, now) = after_a_slot(passed_ms, set_ms);
+            schedule.look(now);
+            Schedule::new(schedule.slots, schedule.done_ms(), now).look(now)
+        };
+        assert!(matches!(first_step(1_000, HOUR_MS), Step::Wait(_)));
+        let step = first_step(HOUR_MS + 1_000, 0);
+        assert!(matches!(step, Step::Take(DueSlot { missed: 59, .. })));
     }
 
     #[test]

@@ -55,6 +55,8 @@ pub struct Ended {
     pub last_slot_ms: Option<i64>,
     /// The last slot before the run began. If none was taken, those after it are due.
     pub(crate) slot_before_ms: i64,
+    /// The last slot that is not due any more. The clock may have jumped over it.
+    pub(super) passed_ms: Option<i64>,
     /// The time of the end, between that slot and the next.
     pub(super) ended_ms: i64,
     /// True if the staleness markers have been sent.
@@ -124,6 +126,7 @@ impl Ended {
     pub fn into_before(self) -> Before {
         let Ended {
             last_slot_ms,
+            passed_ms,
             ended_ms,
             mut scraper,
             ..
@@ -144,7 +147,7 @@ impl Ended {
             Series::Unknown
         };
         Before {
-            done_ms: last_slot_ms,
+            done_ms: last_slot_ms.max(passed_ms),
             series,
         }
     }
