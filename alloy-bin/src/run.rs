@@ -140,11 +140,11 @@ async fn serve(mut flags: RunFlags, mut more: MoreFlags) -> anyhow::Result<ExitC
         is_in_memory(&flags.storage).then(|| flags.storage.display()),
     );
     let (mut cluster, shared_port) = cluster_flags(&flags, &more, address);
-    let optional_keys = cluster.keys_file.clone().filter(|_| more.are_keys_optional);
-    if optional_keys.as_deref().is_some_and(is_missing) {
-        // The chart names its file also if `envFrom` has a variable with the user's keys.
-        let own = std::env::var_os("ALLOY_CLUSTER_KEYS_FILE").map(Into::into);
-        cluster.keys_file = own.filter(|own| Some(own) != optional_keys.as_ref());
+    match &more.optional_keys_file {
+        // For older agents, the chart can name the file in both flags.
+        Some(file) if is_missing(file) => _ = cluster.keys_file.take_if(|named| named == file),
+        Some(file) => cluster.keys_file = Some(file.clone()),
+        None => {}
     }
     let zone_labels = crate::zones::set_up(&mut cluster, &more).await?;
     let Joined {
@@ -152,7 +152,7 @@ async fn serve(mut flags: RunFlags, mut more: MoreFlags) -> anyhow::Result<ExitC
         mut member,
         links,
     } = ownership::start(&cluster, &hostname, shared_port).await?;
-    member.set_optional_keys(optional_keys.as_deref(), &flags.storage);
+    member.set_optional_keys(more.optional_keys_file.as_deref(), &flags.storage);
     if let Some(name) = more.installation.as_deref().filter(|name| !name.is_empty()) {
         member.set_installation(name);
     }

@@ -149,10 +149,10 @@ pub(crate) struct MoreFlags {
     /// rolling update can add this flag.
     #[arg(long = "cluster.installation", value_name = "NAME")]
     pub(crate) installation: Option<String>,
-    /// Start although --cluster.keys-file does not exist, and use the file as soon as it does. If it has existed before, that is
-    /// listed as an error.
-    #[arg(long = "cluster.keys-optional")]
-    pub(crate) are_keys_optional: bool,
+    /// The same as --cluster.keys-file, but the agent also starts without this file, and uses it as soon as it exists. If it has
+    /// existed before, that is listed as an error.
+    #[arg(long = "cluster.optional-keys-file", value_name = "FILE")]
+    pub(crate) optional_keys_file: Option<PathBuf>,
     /// Without --cluster.enabled: the agents at this address take over each other's undelivered data, and share no work. Each
     /// listens on this port, or on --cluster.listen-addr.
     #[arg(long = "cluster.handover-address", value_name = "HOST:PORT")]
@@ -215,7 +215,7 @@ impl Default for MoreFlags {
             volume_bytes: None,
             is_storage_ephemeral: false,
             installation: None,
-            are_keys_optional: false,
+            optional_keys_file: None,
             handover: None,
             initial_size: None,
             initial_size_file: None,

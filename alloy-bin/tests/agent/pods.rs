@@ -238,13 +238,8 @@ mod keys {
 
     impl Pod {
         fn with_keys(name: &str, join: Option<&Pod>, file: &Path) -> Pod {
-            let file = format!("--cluster.keys-file={}", file.display());
-            Pod::member(
-                name,
-                join,
-                free_address(),
-                &[&file, "--cluster.keys-optional"],
-            )
+            let file = format!("--cluster.optional-keys-file={}", file.display());
+            Pod::member(name, join, free_address(), &[&file])
         }
 
         /// Returns whether `alloy doctor` succeeds, and what it prints.
@@ -283,6 +278,22 @@ mod keys {
 
         write_key(&missing);
         until("they meet", [&stranger.agent], || member.has_members(2));
+    }
+
+    #[test]
+    fn a_missing_optional_file_leaves_another_file_in_use() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let [file, missing] = ["keys", "missing"].map(|name| folder.path().join(name));
+        write_key(&file);
+        let member = Pod::with_keys("a", None, &file);
+        let with_both_flags = |name, required: &Path| {
+            let required = format!("--cluster.keys-file={}", required.display());
+            let optional = format!("--cluster.optional-keys-file={}", missing.display());
+            Pod::member(name, Some(&member), free_address(), &[&required, &optional])
+        };
+        let (keyed, keyless) = (with_both_flags("b", &file), with_both_flags("c", &missing));
+        until("they meet", [&keyed.agent], || member.has_members(2));
+        keyless.wait_for_entry("error: Another cluster key");
     }
 
     #[test]

@@ -63,18 +63,20 @@ class Installation:
         found = request("GET", self.path("secrets", SECRET), is_sure=False)
         return base64.b64decode(found["data"]["keys"]).decode() if found else None
 
-    def keys(self) -> str | None:
-        """Returns the keys that a new pod would read, or None if it has no file for them."""
+    def keys(self, is_new_agent: bool = True) -> str | None:
+        """Returns the keys that a new pod would read, or None if it has no file for them. Agents before 0.6.0 have no optional file."""
         objects = [one for one in yaml.safe_load_all(self.helm("get manifest")) if one]
         release = chart_rules.Release(objects)
         same(chart_rules.findings(objects), [])
         same(chart_rules.variables_from_the_api(release, {}), [])
         variables = {one["name"]: one.get("value") for one in release.alloy["env"]}
-        file = release.flags.get("cluster.keys-file") or variables.get("ALLOY_CLUSTER_KEYS_FILE")
+        optional = variables.get("ALLOY_CLUSTER_OPTIONAL_KEYS_FILE") if is_new_agent else None
+        named = release.flags.get("cluster.keys-file") or variables.get("ALLOY_CLUSTER_KEYS_FILE")
+        file = optional or named
         if not file:
             return None
         source = release.mount_of(file)[1]["secret"]
-        is_optional = source.get("optional") and "ALLOY_CLUSTER_KEYS_OPTIONAL" in variables
+        is_optional = source.get("optional") and optional
         secret = request("GET", self.path("secrets", source["secretName"]), is_sure=not is_optional)
         name = file.rpartition("/")[2]
         return base64.b64decode(secret["data"][name]).decode() if secret else None
@@ -196,20 +198,30 @@ def the_same_values_give_the_same_pods(release: Installation) -> None:
 
 
 def an_older_agent_gets_a_file_of_keys_only_if_it_exists(release: Installation) -> None:
-    older = "--set=image.tag=0.5.0"
-    older_tags = ["0.5", "v0.4.0", "0.5.0-arm64", f"0.5.0@sha256:{'0' * 64}"]
-    for tag in [*older_tags, "0.6.0", "0.50.0", "10.5.0"]:
-        rendered = release.helm("template", CLUSTER, f"--set-string=image.tag={tag}")
-        same((tag, "keys-file" in rendered), (tag, tag not in older_tags))
-    release.install(CLUSTER, NO_KEY, older)
-    release.helm("upgrade", CLUSTER, older)
-    same("keys-file" in release.helm("get manifest"), False)
-    release.helm("uninstall")
-    release.install(CLUSTER, older)
-    key = release.expect_key()
-    for arguments in ([older], []):
-        release.helm("upgrade", CLUSTER, *arguments)
-        same(release.keys(), key)
+    for kind, image in (
+        (CLUSTER, "--set=image.tag=0.5.0"),
+        (CLUSTER, "--set=image.tag=build-17"),
+        (DEPLOYMENT, f"--set-string=image.digest=sha256:{'0' * 64}"),
+    ):
+        release.install(kind, NO_KEY, image)
+        release.helm("upgrade", kind, image)
+        same(release.keys(is_new_agent=False), None)
+        release.expect_pods_as_rendered(kind, image)
+        release.helm("uninstall")
+        release.install(kind, image)
+        key = release.expect_key()
+        release.helm("upgrade", kind, image)
+        same(release.keys(is_new_agent=False), key)
+        # A newer agent with this image's name keeps the key in rendered manifests.
+        same("OPTIONAL_KEYS_FILE" in release.helm("template", kind, image), True)
+        release.helm("uninstall")
+        request("DELETE", release.path("secrets", SECRET))
+    release.install(CLUSTER)
+    newer_tags = ["0.6.0", "v0.7", "0.50.0-minimal", f"0.6.0@sha256:{'0' * 64}"]
+    for tag in [*newer_tags, "0.5", "v0.4.0", "0.5.0-arm64", "10.6.0", "latest"]:
+        arguments = (CLUSTER, f"--set-string=image.tag={tag}", "--dry-run=server")
+        has_flag = "--cluster.keys-file=" in release.helm("upgrade", *arguments)
+        same((tag, has_flag), (tag, tag not in newer_tags))
 
 
 def each_upgrade_warns_of_a_lost_key(release: Installation) -> None:

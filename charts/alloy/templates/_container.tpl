@@ -109,9 +109,9 @@
 {{- if include "alloy.handsOver" . }}
 {{ include "alloy.handoverEnv" . }}
 {{- end }}
-{{- if include "alloy.mountsGeneratedSecret" . }}
-- name: ALLOY_CLUSTER_KEYS_OPTIONAL
-  value: "true"
+{{- if include "alloy.allowsGeneratedKey" . }}
+- name: ALLOY_CLUSTER_OPTIONAL_KEYS_FILE
+  value: /etc/alloy-cluster/keys
 {{- end }}
 {{- with include "alloy.installation" . }}
 - name: ALLOY_CLUSTER_INSTALLATION

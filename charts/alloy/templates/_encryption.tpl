@@ -14,33 +14,33 @@
 {{- include "alloy.fullname" . }}-member-keys
 {{- end }}
 
-{{- /* "true" unless the values exclude a generated key. */}}
+{{- /* "true" unless the values exclude a generated key. The pods then mount its Secret whether it exists or not, and use its key if it does.
+
+       IMPORTANT: this must depend only on the values. Otherwise `helm template` and `helm upgrade` give pods that form two clusters. */}}
 {{- define "alloy.allowsGeneratedKey" -}}
 {{- /* `helm upgrade --reuse-values` leaves out a value that the last chart did not have. */}}
 {{- if and (include "alloy.hasMembers" .) (not (include "alloy.hasOwnKeys" .)) (ne (toString .Values.alloy.clustering.keysSecret.generate) "false") }}true{{ end -}}
 {{- end }}
 
-{{- /* "true" if the image's tag names an agent before 0.6.0, which does not start while its file of keys is missing. */}}
-{{- define "alloy.needsKeysFile" -}}
-{{- if regexMatch `:v?0\.[1-5]([.@-][^/]*)?$` (include "alloy.image" .) }}true{{ end -}}
+{{- /* "true" if the pods mount a Secret with keys. */}}
+{{- define "alloy.mountsKeys" -}}
+{{- if or .Values.alloy.clustering.keysSecret.name (include "alloy.allowsGeneratedKey" .) }}true{{ end -}}
 {{- end }}
 
-{{- /* "true" if the pods mount the generated Secret. They do so whether it exists or not, and use its key if it does.
-
-       IMPORTANT: this must depend only on the values. Otherwise `helm template` and `helm upgrade` give different pods, which form two clusters.
-       Older agents are the exception: they get the mount only if they have a key, as with their own chart. */}}
-{{- define "alloy.mountsGeneratedSecret" -}}
-{{- if not (include "alloy.needsKeysFile" .) -}}
-  {{- include "alloy.allowsGeneratedKey" . -}}
-{{- else if has (include "alloy.generatedKey" .) (list "new" "kept" "lost") -}}
-  true
-{{- end -}}
+{{- /* "true" unless the image's tag names a version from 0.6.0 on. Older agents ignore the variable with the optional file of keys. */}}
+{{- define "alloy.mayBeOlderAgent" -}}
+{{- if not (regexMatch `:v?0\.([6-9]|[1-9]\d+)([.@-][^/]*)?$` (include "alloy.image" .)) }}true{{ end -}}
 {{- end }}
 
-{{- /* The path of the keys that the chart mounts, or nothing. */}}
+{{- /* The path for --cluster.keys-file, or nothing. An older agent does not start while that file is missing, so it gets the path
+       only if there is a key. For a newer agent, that flag changes nothing beside the optional file. */}}
 {{- define "alloy.keysFile" -}}
 {{- $own := .Values.alloy.clustering.keysSecret -}}
-{{- if $own.name }}/etc/alloy-cluster/{{ $own.key }}{{ else if include "alloy.mountsGeneratedSecret" . }}/etc/alloy-cluster/keys{{ end -}}
+{{- if $own.name -}}
+  /etc/alloy-cluster/{{ $own.key }}
+{{- else if and (include "alloy.mayBeOlderAgent" .) (has (include "alloy.generatedKey" .) (list "new" "kept" "lost")) -}}
+  /etc/alloy-cluster/keys
+{{- end -}}
 {{- end }}
 
 {{- /* As YAML: the annotations of the Service by which members find each other. They tell later upgrades that there was a key. */}}

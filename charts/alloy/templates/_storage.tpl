@@ -216,7 +216,7 @@
 - name: {{ include "alloy.volumeName" (list . "tmp") }}
   mountPath: /tmp
 {{- end }}
-{{- if include "alloy.keysFile" . }}
+{{- if include "alloy.mountsKeys" . }}
 - name: {{ include "alloy.volumeName" (list . "cluster-keys") }}
   mountPath: /etc/alloy-cluster
   readOnly: true
@@ -263,7 +263,7 @@
 - name: {{ $name }}
   {{- $storage.volume | default (dict "emptyDir" dict) | toYaml | nindent 2 }}
 {{- end }}
-{{- if include "alloy.keysFile" . }}
+{{- if include "alloy.mountsKeys" . }}
 - name: {{ include "alloy.volumeName" (list . "cluster-keys") }}
   secret:
     {{- with .Values.alloy.clustering.keysSecret.name }}

@@ -218,7 +218,7 @@ impl MemberTask {
         self.ownership.member().set_handover_only();
     }
 
-    /// Names the file of `--cluster.keys-optional`, or `None` without that flag.
+    /// Names the file of `--cluster.optional-keys-file`, or `None` without that flag.
     #[doc(hidden)]
     pub fn set_optional_keys(&mut self, file: Option<&Path>, storage: &Path) {
         if let Some(network) = &mut self.network {

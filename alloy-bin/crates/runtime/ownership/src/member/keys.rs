@@ -33,7 +33,7 @@ const LOST: Fault = Fault::error(
     "Cluster key lost",
     "the file with the cluster's key is gone",
     "Restore the file, on Kubernetes the Secret, with the key that it had. Members read it without a restart. To do without a key, \
-     remove --cluster.keys-optional; in the chart, set alloy.clustering.keysSecret.generate=false.",
+     remove --cluster.optional-keys-file; in the chart, set alloy.clustering.keysSecret.generate=false.",
 );
 
 const OPEN_PORT: Fault = Fault::notice(
