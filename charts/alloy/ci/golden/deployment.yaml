@@ -177,7 +177,7 @@ data:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: r-alloy-validate-53d7ade8
+  name: r-alloy-validate-771daee0
   namespace: monitoring
   labels:
     app.kubernetes.io/instance: r
@@ -224,10 +224,8 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: status.podIP
-        - name: ALLOY_CLUSTER_KEYS_FILE
+        - name: ALLOY_CLUSTER_OPTIONAL_KEYS_FILE
           value: /etc/alloy-cluster/keys
-        - name: ALLOY_CLUSTER_KEYS_OPTIONAL
-          value: "true"
         - name: ALLOY_STORAGE_EPHEMERAL
           value: "true"
         - name: ALLOY_CLUSTER_LEAVE_TIMEOUT
@@ -335,10 +333,8 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: status.podIP
-            - name: ALLOY_CLUSTER_KEYS_FILE
+            - name: ALLOY_CLUSTER_OPTIONAL_KEYS_FILE
               value: /etc/alloy-cluster/keys
-            - name: ALLOY_CLUSTER_KEYS_OPTIONAL
-              value: "true"
             - name: ALLOY_STORAGE_EPHEMERAL
               value: "true"
             - name: ALLOY_CLUSTER_LEAVE_TIMEOUT

@@ -220,7 +220,7 @@ data:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: r-alloy-validate-85abfa8d
+  name: r-alloy-validate-a42dfea1
   namespace: monitoring
   labels:
     app.kubernetes.io/instance: r
@@ -265,8 +265,8 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: metadata.labels['topology.kubernetes.io/zone']
-        - name: ALLOY_CLUSTER_KEYS_OPTIONAL
-          value: "true"
+        - name: ALLOY_CLUSTER_OPTIONAL_KEYS_FILE
+          value: /etc/alloy-cluster/keys
         - name: ALLOY_CLUSTER_INSTALLATION
           value: monitoring/r-alloy
         - name: ALLOY_CLUSTER_INITIAL_SIZE_FILE
@@ -366,7 +366,6 @@ spec:
             - --cluster.advertise-address=$(POD_IP)
             - --cluster.join-addresses=r-alloy-cluster
             - --cluster.name=my-alloy-cluster
-            - --cluster.keys-file=/etc/alloy-cluster/keys
           env:
             - name: K8S_NODE_NAME
               valueFrom:
@@ -384,8 +383,8 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.labels['topology.kubernetes.io/zone']
-            - name: ALLOY_CLUSTER_KEYS_OPTIONAL
-              value: "true"
+            - name: ALLOY_CLUSTER_OPTIONAL_KEYS_FILE
+              value: /etc/alloy-cluster/keys
             - name: ALLOY_CLUSTER_INSTALLATION
               value: monitoring/r-alloy
             - name: ALLOY_CLUSTER_INITIAL_SIZE_FILE
