@@ -129,7 +129,8 @@ impl Schedule {
     }
 
     /// Returns the slot after which another run of the target on this agent goes on.
-    pub(super) fn done_ms(&self) -> Option<i64> {
+    pub(super) fn end(mut self, now: Clocks) -> Option<i64> {
+        self.look(now);
         self.done_ms
     }
 
@@ -271,9 +272,8 @@ mod tests {
     #[test]
     fn a_restart_catches_up_on_slots_that_have_passed_but_not_on_those_of_a_jump() {
         let first_step = |passed_ms, set_ms| {
-            let (mut schedule, now) = after_a_slot(passed_ms, set_ms);
-            schedule.look(now);
-            Schedule::new(schedule.slots, schedule.done_ms(), now).look(now)
+            let (schedule, now) = after_a_slot(passed_ms, set_ms);
+            Schedule::new(schedule.slots, schedule.end(now), now).look(now)
         };
         assert!(matches!(first_step(1_000, HOUR_MS), Step::Wait(_)));
         let step = first_step(HOUR_MS + 1_000, 0);

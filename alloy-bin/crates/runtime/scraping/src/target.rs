@@ -226,7 +226,7 @@ impl Target {
         let _ = self.ended.send(Ended {
             last_slot_ms,
             slot_before_ms: self.slot_before_ms,
-            passed_ms: self.schedule.done_ms(),
+            passed_ms: self.schedule.end(Clocks::read()),
             ended_ms,
             has_markers: false,
             scraper: self.scraper,

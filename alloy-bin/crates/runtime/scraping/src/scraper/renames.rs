@@ -74,7 +74,7 @@ impl Continuation {
         let mut current = lock(&self.0);
         current
             .inherited_slots
-            .extend(ended.last_slot_ms.map(|slot_ms| (key, slot_ms)));
+            .extend(ended.done_ms().map(|slot_ms| (key, slot_ms)));
         current
             .inherited_pages
             .extend(page.map(|page| (key, page.into())));

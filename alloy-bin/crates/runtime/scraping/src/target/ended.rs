@@ -122,11 +122,16 @@ impl Ended {
             .is_none_or(SharedTarget::may_end_series)
     }
 
+    /// Returns the slot after which the next run on this agent goes on.
+    pub(crate) fn done_ms(&self) -> Option<i64> {
+        self.last_slot_ms.max(self.passed_ms)
+    }
+
     /// Converts the state for the next run on this agent, with other settings.
     pub fn into_before(self) -> Before {
+        let done_ms = self.done_ms();
         let Ended {
             last_slot_ms,
-            passed_ms,
             ended_ms,
             mut scraper,
             ..
@@ -146,16 +151,13 @@ impl Ended {
         } else {
             Series::Unknown
         };
-        Before {
-            done_ms: last_slot_ms.max(passed_ms),
-            series,
-        }
+        Before { done_ms, series }
     }
 
     /// Converts the state for a target with the same labels and another key. It has other slots, and takes those after
     /// the end of this run.
     pub(crate) fn for_successor(self) -> Before {
-        let done_ms = Some(self.ended_ms);
+        let done_ms = Some(self.ended_ms).max(self.passed_ms);
         let mut series = self.into_before().series;
         if let Series::Left(left) = &mut series {
             // The successor may belong to another member, and never start here.

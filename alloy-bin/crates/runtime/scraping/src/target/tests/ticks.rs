@@ -287,10 +287,10 @@ async fn waiting_targets_choose_their_times_again_only_if_the_clock_is_set() {
     let targets = site.all_due();
     targets.into_iter().for_each(|one| waiting.add(one, start));
     assert!(!waiting.follow_clock(at(HOUR_MS, 1)));
-    assert!(waiting.follow_clock(at(0, -HOUR_MS)));
     assert!(waiting.take_due(at(0, -HOUR_MS)).is_empty());
+    assert!(waiting.follow_clock(at(0, -HOUR_MS)));
     waiting.end(1);
     assert!(site.ended[1].try_recv().is_ok() && site.ended[0].try_recv().is_err());
-    let due = waiting.take_due(at(60_100, -HOUR_MS));
+    let due = waiting.take_due(at(100, -HOUR_MS));
     assert!(due.len() == 1 && waiting.first_ms().is_none());
 }
