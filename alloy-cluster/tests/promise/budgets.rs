@@ -341,6 +341,11 @@ fn of_death(hit: &Hit, run: &Run, until: Ms) -> Vec<Budget> {
             sent_from_backlogs(hit, run),
         ));
     }
+    budgets.push(Budget::of_kinds(
+        overlap,
+        Harm::Doubled,
+        adopted_by_lone_holder(hit, run),
+    ));
     if hit.exposes_backlog(run) {
         let mut backlog = hit.backlog(run);
         if !matches!(hit.fault.kind, Kind::LostDisk | Kind::LostNode) {
@@ -351,6 +356,31 @@ fn of_death(hit: &Hit, run: &Run, until: Ms) -> Vec<Budget> {
         budgets.push(Budget::of_kinds(overlap, Harm::Reordered, backlog));
     }
     budgets
+}
+
+/// Returns the records of which a member's copy does not know that they are delivered, if that member returns while all others
+/// are down. It has nobody to ask, and cannot tell them from records that only it still has.
+fn adopted_by_lone_holder(hit: &Hit, run: &Run) -> Vec<Item> {
+    let (at, end) = (hit.fault.at, hit.fault.end());
+    let mut items = Vec::new();
+    for Hit { fault, .. } in &run.hits {
+        let is_alone =
+            fault.kind == Kind::KillAll && at < fault.at && (fault.at..fault.end()).contains(&end);
+        let adoptions = || {
+            let all = run.adoptions.iter();
+            all.filter(|one| (end..fault.end()).contains(&one.at))
+        };
+        for (item, life) in run.history.items.iter().filter(|_| is_alone) {
+            if let (Some(first), Some(stored)) = (life.accepted.first(), life.stored.first())
+                && first.at <= at
+                && stored.at + LAST_MS >= at
+                && adoptions().any(|one| one.may_have(*item, first.at))
+            {
+                items.push(*item);
+            }
+        }
+    }
+    items
 }
 
 /// Both sides work, and each may overtake the other's backlog or deliver its copy.
