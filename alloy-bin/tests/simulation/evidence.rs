@@ -46,6 +46,8 @@ pub(crate) struct Evidence {
     pub(crate) findings: Vec<String>,
     /// The last log lines of members that have left data behind, while other faults were near.
     pub(crate) excused_exits: Vec<String>,
+    /// The processes that have ended while no other member was running.
+    pub(crate) last_members: BTreeSet<Process>,
     /// The scrapes of the targets that live for a short time, by the times of their births.
     pub(crate) pod_scrapes: BTreeMap<Ms, Vec<Step>>,
     /// The requests to a distant store that have overlapped with another one of the same sender and target.

@@ -89,6 +89,10 @@ impl World {
                 .findings
                 .push(format!("Exit: m{host} has failed at {}", self.now));
         }
+        let process = member.process;
+        if self.running().is_empty() {
+            self.evidence.last_members.insert(process);
+        }
         self.trace(format_args!("m{host} has ended"));
         self.note_exit(host);
         self.kill(host);

@@ -231,6 +231,30 @@ fn data_that_always_fails_takes_at_most_one_member_out() {
 }
 
 #[test]
+fn the_limits_of_markers_excuse_nothing_without_their_facts() {
+    let check = |text: &str, remove_fact: fn(&mut Evidence), expected: &str| {
+        let mut evidence = simulate(&Schedule::parse(text).unwrap()).evidence;
+        remove_fact(&mut evidence);
+        let violations = judge(&evidence, costs::rules).violations;
+        let is_found = violations.iter().any(|one| one.starts_with(expected));
+        assert!(is_found, "{expected} is not among {violations:?}");
+    };
+    check(
+        "seed 8, 3 members, until 26000 ms
+         15000 to 20000 ms: Unlisted (0)
+         15000 to 20000 ms: Unlisted (1)",
+        |evidence| evidence.run(Stream::Samples).hits.truncate(1),
+        "FalseMarker",
+    );
+    check(
+        "seed 0, 1 members, until 26000 ms
+         16300 to 17300 ms: Restart (0)",
+        |evidence| evidence.last_members.clear(),
+        "NoMarker",
+    );
+}
+
+#[test]
 fn a_rollout_ends_with_one_version_and_doubles_nothing() {
     rollouts::Rollouts.check_seeds(3..4, rollouts::schedule);
 }

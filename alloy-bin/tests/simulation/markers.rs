@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use alloy_cluster::Key;
 
+use crate::configuration::REFRESH_MS;
 use crate::evidence::{Evidence, Scrape, Stream};
 use crate::promise::checker::Verdict;
 use crate::promise::history::{Ms, SLOT_MS, TARGETS};
-use crate::promise::run::Run;
+use crate::promise::run::{Hit, Run};
 use crate::promise::schedule::{FAULTS_BEGIN, Kind};
 use crate::promise::times::{LAST_MS, TAKEOVER_MS};
 use crate::targets::{generation, removal};
@@ -41,7 +42,8 @@ fn check_up(evidence: &Evidence, key: Key, verdict: &mut Verdict) {
             continue;
         }
         is_ended = sample.value().is_none();
-        if is_ended && removed.is_none_or(|at| step.at < at) {
+        let is_early = removed.is_none_or(|at| step.at < at);
+        if is_ended && is_early && !is_dropped_by_two(run, sample.time_ms) {
             verdict
                 .violations
                 .push(format!("FalseMarker: {sample:?} in {step:?}"));
@@ -93,7 +95,11 @@ fn check_generations(evidence: &Evidence, key: Key, verdict: &mut Verdict) {
         // A marker is part of the next scrape, whose loss has its own budget.
         let mut between = run.history.items.range(last.item..next.item.max(last.item));
         let has_lost_scrape = between.any(|(_, life)| life.stored.is_empty());
-        let is_excused = has_lost_scrape || is_disturbed(run, key, last.step.at, next.step.at);
+        // The series of a target are in memory. As in Prometheus, a restart forgets them if no other member takes them.
+        let is_forgotten =
+            last.step.by != next.step.by && evidence.last_members.contains(&last.step.by);
+        let is_excused =
+            has_lost_scrape || is_forgotten || is_disturbed(run, key, last.step.at, next.step.at);
         verdict
             .totals
             .add(UNMARKED, is_lost.into(), is_excused.into());
@@ -114,6 +120,25 @@ fn is_disturbed(run: &Run, key: Key, from: Ms, until: Ms) -> bool {
             hit.keys.contains(&key) || hit.fault.kind.is_partition() || hit.overlaps(run);
         let is_unlisted = hit.fault.kind == Kind::Unlisted && hit.overlaps(run);
         is_near && is_involved && (hit.is_failure() || is_unlisted)
+    })
+}
+
+/// Returns true if a marker with this time is from a discovery that has lost its targets together with that of another member.
+/// No agent can tell that from a removal, and Prometheus ends the series when its only discovery does so.
+fn is_dropped_by_two(run: &Run, time_ms: i64) -> bool {
+    let unlisted = || {
+        let hits = run.hits.iter();
+        hits.filter(|hit| hit.fault.kind == Kind::Unlisted)
+    };
+    let noticed_end = |hit: &Hit| hit.fault.end() + REFRESH_MS;
+    unlisted().any(|hit| {
+        let times = hit.fault.at.saturating_sub(SLOT_MS) as i64..=noticed_end(hit) as i64;
+        let agrees = |other: &Hit| {
+            other.hosts != hit.hosts
+                && other.fault.at <= noticed_end(hit)
+                && hit.fault.at <= noticed_end(other)
+        };
+        times.contains(&time_ms) && unlisted().any(agrees)
     })
 }
 
