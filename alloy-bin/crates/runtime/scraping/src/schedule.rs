@@ -47,6 +47,8 @@ pub(super) struct Schedule {
     /// The last slot that any owner has taken, or that the clock has jumped over.
     done_ms: Option<i64>,
     next: Begin,
+    /// The time of the next slot, or a later one within it after the clock was set.
+    not_before_ms: i64,
     /// True if the next slot had already passed when it was chosen.
     is_late: bool,
     last_look: Clocks,
@@ -83,6 +85,7 @@ impl Schedule {
             slots,
             done_ms,
             next,
+            not_before_ms: next.slot_ms,
             is_late: next.slot_ms <= now.wall_ms,
             last_look: now,
         }
@@ -90,9 +93,9 @@ impl Schedule {
 
     /// Returns the next action.
     pub(super) fn look(&mut self, now: Clocks) -> Step {
-        let unset_ms = self.last_look.wall_ms + now.uptime_ms - self.last_look.uptime_ms;
+        let left_ms = self.not_before_ms - self.unset_ms(now);
         if self.clock_was_set(now) {
-            self.choose_anew(now, self.next.slot_ms <= unset_ms);
+            self.choose_anew(now, left_ms);
         } else if self.slots.after(self.next.slot_ms) <= now.wall_ms {
             // The agent or its machine was stopped for so long that this slot is missed.
             self.choose(now);
@@ -101,7 +104,7 @@ impl Schedule {
         let begins_ms = if self.is_late {
             slot_ms
         } else {
-            self.slots.begins_ms(slot_ms)
+            self.slots.begins_ms(slot_ms).max(self.not_before_ms)
         };
         match u64::try_from(begins_ms - now.wall_ms) {
             Ok(left_ms @ 1..) => Step::Wait(Duration::from_millis(left_ms)),
@@ -122,8 +125,9 @@ impl Schedule {
     /// before it are missed.
     pub(super) fn done(&mut self, slot_ms: i64, now: Clocks) {
         self.done_ms = Some(slot_ms);
+        let left_ms = self.slots.after(slot_ms) - self.unset_ms(now);
         if self.clock_was_set(now) {
-            return self.choose_anew(now, false);
+            return self.choose_anew(now, left_ms);
         }
         self.choose(now);
     }
@@ -137,6 +141,7 @@ impl Schedule {
     /// Chooses the next slot on a clock that was not set.
     fn choose(&mut self, now: Clocks) {
         self.next = self.slots.begin(self.done_ms, now.wall_ms);
+        self.not_before_ms = self.next.slot_ms;
         self.is_late = self.next.slot_ms <= now.wall_ms;
     }
 
@@ -146,28 +151,37 @@ impl Schedule {
         /// The smallest difference that counts: on a busy machine some time may pass between
         /// reading the two clocks.
         const STEP_MS_MIN: i64 = 1000;
-        let passed_ms = now.uptime_ms - self.last_look.uptime_ms;
-        let forward_ms = now.wall_ms - self.last_look.wall_ms - passed_ms;
+        let forward_ms = now.wall_ms - self.unset_ms(now);
         self.last_look = now;
         forward_ms >= self.slots.interval_ms().max(STEP_MS_MIN)
             || self.next.slot_ms - now.wall_ms > 2 * self.slots.interval_ms()
     }
 
-    /// Chooses the next slot after the clock was set. Slots that the clock jumped over do not count
-    /// as missed, because they could not be taken. They are not caught up either, because all
-    /// targets of the agent would do this at the same time. Only a scrape that `is_due` without the
-    /// change takes the latest one.
-    fn choose_anew(&mut self, now: Clocks, is_due: bool) {
-        let latest_ms = self.slots.last(now.wall_ms);
-        let slot_ms = if is_due && self.done_ms != Some(latest_ms) {
-            latest_ms
-        } else {
-            self.slots.next(self.done_ms, now.wall_ms)
-        };
+    /// Chooses the next slot after the clock was set, for a scrape that was planned in `left_ms`. It takes the last slot up to
+    /// that time. If that one has passed, the scrape keeps its time, so that not all targets are scraped at once. Earlier
+    /// slots do not count as missed, because they could not be taken.
+    fn choose_anew(&mut self, now: Clocks, left_ms: i64) {
+        let interval_ms = self.slots.interval_ms();
+        let planned_ms = now.wall_ms + left_ms.clamp(0, interval_ms);
+        let mut slot_ms = self.slots.last(planned_ms);
+        if self.done_ms == Some(slot_ms) {
+            slot_ms += interval_ms;
+        }
         self.next = Begin { slot_ms, missed: 0 };
+        self.not_before_ms = if slot_ms < now.wall_ms {
+            planned_ms
+        } else {
+            slot_ms
+        };
         self.is_late = false;
-        let passed_ms = slot_ms - self.slots.interval_ms();
-        self.done_ms = self.done_ms.map(|done_ms| done_ms.max(passed_ms));
+        self.done_ms = self
+            .done_ms
+            .map(|done_ms| done_ms.max(slot_ms - interval_ms));
+    }
+
+    /// Returns the time that the wall clock would show if it had not been set since the last look.
+    fn unset_ms(&self, now: Clocks) -> i64 {
+        self.last_look.wall_ms + now.uptime_ms - self.last_look.uptime_ms
     }
 }
 
@@ -258,13 +272,22 @@ mod tests {
     }
 
     #[test]
-    fn a_change_of_the_clock_keeps_a_due_scrape_and_adds_none() {
-        for set_ms in [-HOUR_MS, -HOUR_MS + 7_000, HOUR_MS, HOUR_MS + 7_000] {
-            for (passed_ms, is_due) in [(INTERVAL_MS, true), (INTERVAL_MS / 2, false)] {
-                let (mut schedule, now) = after_a_slot(passed_ms, set_ms);
+    fn a_change_of_the_clock_delays_no_scrape_and_begins_none_at_once() {
+        for shift_ms in [0, 7_000, 45_000] {
+            for set_ms in [shift_ms - HOUR_MS, shift_ms + HOUR_MS] {
+                let (mut schedule, now) = after_a_slot(INTERVAL_MS, set_ms);
                 let step = schedule.look(now);
                 let is_taken = matches!(step, Step::Take(DueSlot { missed: 0, .. }));
-                assert_eq!(is_taken, is_due, "{set_ms} after {passed_ms}: {step:?}");
+                assert!(is_taken, "{set_ms}: {step:?}");
+
+                let (mut schedule, now) = after_a_slot(20_000, set_ms);
+                let step = schedule.look(now);
+                let is_planned =
+                    |wait: Duration| (33..=40).contains(&(wait.as_secs_f64().round() as u64));
+                assert!(
+                    matches!(step, Step::Wait(wait) if is_planned(wait)),
+                    "{set_ms}: {step:?}"
+                );
             }
         }
     }

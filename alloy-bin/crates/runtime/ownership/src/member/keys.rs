@@ -170,7 +170,9 @@ fn look(path: &Path, trace: Option<&Path>) -> Found {
 /// Returns what the loss of the file means for a member whose keys are `text`.
 fn loss(path: &Path, text: &str) -> String {
     let effect = match lines(text).next() {
-        Some(_) => "this member keeps the key until it stops, and then runs without one",
+        Some(_) => {
+            "this member keeps the key until it stops, and then has none or that of ALLOY_CLUSTER_KEYS"
+        }
         None => {
             "this member runs without a key, so it accepts strangers, and cannot talk to members that have the key"
         }
