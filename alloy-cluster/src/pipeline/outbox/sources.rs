@@ -66,7 +66,8 @@ impl Sources {
         recovery: Recovery,
         epoch: u64,
     ) {
-        checkpoint.epoch = epoch.max(checkpoint.epoch + 1);
+        // The saved epoch can be from a clock that was ahead. Two owners that start from it still need different ones.
+        checkpoint.epoch = epoch.max(checkpoint.epoch + 1 + epoch % 1000);
         checkpoint.delivered = checkpoint.delivered.max(checkpoint.sequence);
         if recovery == Recovery::Positions {
             // IMPORTANT: The job need not begin at the progress, so its first records must not be skipped as delivered.
