@@ -19,6 +19,9 @@ const HEADROOM: f64 = 2.0;
 const HEADROOM_AT_SHORTEST: f64 = 3.0;
 /// The time in which a tenant tries to deliver its backlog, as in Prometheus.
 const CATCH_UP: Duration = Duration::from_secs(20);
+/// The age up to which waiting requests are a burst, such as one large scrape. They go as fast as the endpoint takes them,
+/// unless its answers have become slower.
+const BURST_AGE_MAX: Duration = Duration::from_secs(2);
 /// The multiple of the taken requests that may be under way. It is the growth in each round trip, and bounds the delay
 /// that the requests cause.
 const GROWTH: f64 = 2.0;
@@ -102,7 +105,12 @@ impl RequestLimit {
         let state = lock(&self.state);
         let to_keep_up = HEADROOM * state.arriving(state.unloaded);
         let to_catch_up = HEADROOM_AT_SHORTEST + lag.div_duration_f64(CATCH_UP);
-        let needed = to_keep_up.max(to_catch_up * state.arriving(state.shortest));
+        let is_as_fast = state.round_trip <= state.shortest.mul_f64(MARGIN);
+        let needed = if lag < BURST_AGE_MAX && is_as_fast {
+            f64::INFINITY
+        } else {
+            to_keep_up.max(to_catch_up * state.arriving(state.shortest))
+        };
         let limit = needed.ceil().min((GROWTH * state.carried).round());
         state.running()
             < state

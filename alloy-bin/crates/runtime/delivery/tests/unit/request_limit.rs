@@ -22,6 +22,10 @@ struct Store {
     failed: AtomicUsize,
     taken: AtomicUsize,
     status: Status,
+    /// The number of requests that arrive together.
+    burst: usize,
+    /// The highest age of a request that was taken in the second half of the run.
+    latest: Mutex<Duration>,
 }
 
 /// The answer to a request that is not taken.
@@ -35,6 +39,7 @@ enum Status {
 struct Outcome {
     /// The age of the oldest record at the end, in seconds.
     lag_s: u64,
+    latest: Duration,
     most_at_a_time: usize,
     failed: usize,
     taken: usize,
@@ -57,6 +62,16 @@ async fn run_with(
     backlog_s: u64,
     answer: impl FnMut(Duration) -> (Duration, bool) + Send + 'static,
 ) -> Outcome {
+    run_in_bursts(status, senders, (rate, 1), backlog_s, answer).await
+}
+
+async fn run_in_bursts(
+    status: Status,
+    senders: usize,
+    (rate, burst): (f64, usize),
+    backlog_s: u64,
+    answer: impl FnMut(Duration) -> (Duration, bool) + Send + 'static,
+) -> Outcome {
     let store = Arc::new(Store {
         began: Instant::now(),
         answer: Mutex::new(Box::new(answer)),
@@ -65,11 +80,14 @@ async fn run_with(
         failed: 0.into(),
         taken: 0.into(),
         status,
+        burst,
+        latest: Mutex::default(),
     });
     let backlog = Duration::from_secs(backlog_s);
     let lanes = JoinSet::from_iter((0..senders).map(|_| lane(store.clone(), rate, backlog)));
     Outcome {
         lag_s: lanes.join_all().await.into_iter().max().unwrap().as_secs(),
+        latest: *lock(&store.latest),
         most_at_a_time: store.most.load(Relaxed),
         failed: store.failed.load(Relaxed),
         taken: store.taken.load(Relaxed),
@@ -79,7 +97,8 @@ async fn run_with(
 async fn lane(store: Arc<Store>, rate: f64, backlog: Duration) -> Duration {
     let limit = RequestLimit::new(Duration::from_secs(10));
     let _busy = limit.busy_lane();
-    let stamp = |number: usize| Duration::from_secs_f64(number as f64 / rate);
+    let stamp =
+        |number: usize| Duration::from_secs_f64((number - number % store.burst) as f64 / rate);
     let lag = |number| (backlog + store.began.elapsed()).saturating_sub(stamp(number));
     let (mut read, mut taken, mut is_well) = (0, 0, true);
     let mut was_taken = true;
@@ -110,6 +129,10 @@ async fn lane(store: Arc<Store>, rate: f64, backlog: Duration) -> Duration {
             continue;
         }
         let was_alone = extra.pop().is_none();
+        if store.began.elapsed() > RUN / 2 {
+            let mut latest = lock(&store.latest);
+            *latest = lag(taken).max(*latest);
+        }
         taken += usize::from(is_taken);
         is_well = is_taken && (is_well || was_alone);
     }
@@ -256,6 +279,19 @@ async fn requests_that_gain_nothing_are_not_added() {
         outcome.most_at_a_time <= 8 * REQUESTS_MAX / 3,
         "{outcome:?}"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_is_sent_at_once_to_a_far_store_but_crowds_no_slow_one() {
+    let far = run_in_bursts(Status::Unavailable, 1, (10.0, 150), 0, |_| (FAR, true)).await;
+    assert!(far.latest < Duration::from_millis(1500), "{far:?}");
+    let slow = run_in_bursts(Status::Unavailable, 1, (10.0, 150), 0, serial(20)).await;
+    assert!(slow.most_at_a_time <= 4, "{slow:?}");
+    let shared = run_in_bursts(Status::Unavailable, 8, (3.0, 30), 0, serial(50)).await;
+    assert!(shared.most_at_a_time <= 4 * 8, "{shared:?}");
+    let store = limited(20.0, 20.0);
+    let limited = run_in_bursts(Status::TooManyRequests, 1, (10.0, 150), 0, store).await;
+    assert!(10 * limited.failed < limited.taken, "{limited:?}");
 }
 
 #[tokio::test(start_paused = true)]
