@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use alloy_cluster::{
-    Cluster, ClusterConfig, ClusterEvent, Event, Handover, HandoverOptions, LinkListen, Membership,
-    Node, Origin, Phase, Rendezvous, bind,
+    Activity, Cluster, ClusterConfig, ClusterEvent, Event, Handover, HandoverOptions, LinkListen,
+    Membership, Node, Origin, Phase, Rendezvous, bind,
 };
 use bytes::Bytes;
 use tokio::net::TcpListener;
@@ -284,6 +284,18 @@ async fn work(
 }
 
 impl Owner {
+    /// Returns true if this member acts on its own keys, and on no others.
+    fn is_settled(&self) -> bool {
+        let handover = self.handover.lock().expect("not poisoned");
+        let mut statuses = handover.statuses();
+        statuses.all(
+            |status| match status.owner.as_ref() == Some(self.cluster.me()) {
+                true => status.activity == Activity::Acting,
+                false => status.activity == Activity::Idle,
+            },
+        )
+    }
+
     async fn drain(&self) {
         self.cluster.set_phase(Phase::Leaving).await;
         let is_drained = || {
@@ -322,11 +334,8 @@ async fn new_owners_have_the_exact_states_when_the_old_one_has_left() {
             .acting()
     };
     let settled = async {
-        while [&a, &b, &c]
-            .map(acting)
-            .iter()
-            .any(|count| !(100..300).contains(count))
-        {
+        // A key that is still on its way to a member that leaves would come back with its owner's own state.
+        while !([&a, &b, &c].into_iter()).all(|one| acting(one) >= 100 && one.is_settled()) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
