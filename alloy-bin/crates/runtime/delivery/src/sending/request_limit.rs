@@ -20,7 +20,7 @@ const HEADROOM_AT_SHORTEST: f64 = 3.0;
 /// The time in which a tenant tries to deliver its backlog, as in Prometheus.
 const CATCH_UP: Duration = Duration::from_secs(20);
 /// The age up to which waiting requests are a burst, such as one large scrape. They go as fast as the endpoint takes them,
-/// unless its answers have become slower.
+/// unless its answers take [`GROWTH`] times the shortest round trip.
 const BURST_AGE_MAX: Duration = Duration::from_secs(2);
 /// The multiple of the taken requests that may be under way. It is the growth in each round trip, and bounds the delay
 /// that the requests cause.
@@ -105,7 +105,7 @@ impl RequestLimit {
         let state = lock(&self.state);
         let to_keep_up = HEADROOM * state.arriving(state.unloaded);
         let to_catch_up = HEADROOM_AT_SHORTEST + lag.div_duration_f64(CATCH_UP);
-        let is_as_fast = state.round_trip <= state.shortest.mul_f64(MARGIN);
+        let is_as_fast = state.round_trip <= state.shortest.mul_f64(GROWTH);
         let needed = if lag < BURST_AGE_MAX && is_as_fast {
             f64::INFINITY
         } else {

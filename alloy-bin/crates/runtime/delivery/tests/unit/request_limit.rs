@@ -285,6 +285,10 @@ async fn requests_that_gain_nothing_are_not_added() {
 async fn a_burst_is_sent_at_once_to_a_far_store_but_crowds_no_slow_one() {
     let far = run_in_bursts(Status::Unavailable, 1, (10.0, 150), 0, |_| (FAR, true)).await;
     assert!(far.latest < Duration::from_millis(1500), "{far:?}");
+    let mut random = Random::new(2);
+    let store = move |_| (random.millis(50..250), true);
+    let varying = run_in_bursts(Status::Unavailable, 1, (10.0, 150), 0, store).await;
+    assert!(varying.latest < Duration::from_millis(1500), "{varying:?}");
     let slow = run_in_bursts(Status::Unavailable, 1, (10.0, 150), 0, serial(20)).await;
     assert!(slow.most_at_a_time <= 4, "{slow:?}");
     let shared = run_in_bursts(Status::Unavailable, 8, (3.0, 30), 0, serial(50)).await;
