@@ -149,8 +149,8 @@ pub(crate) struct MoreFlags {
     /// rolling update can add this flag.
     #[arg(long = "cluster.installation", value_name = "NAME")]
     pub(crate) installation: Option<String>,
-    /// The same as --cluster.keys-file, but the agent also starts without this file, and uses it as soon as it exists. If it has
-    /// existed before, that is listed as an error.
+    /// A file with keys, as for --cluster.keys-file, that may be missing at the start. The agent uses it as soon as it exists,
+    /// and lists an error if it is gone again.
     #[arg(long = "cluster.optional-keys-file", value_name = "FILE")]
     pub(crate) optional_keys_file: Option<PathBuf>,
     /// Without --cluster.enabled: the agents at this address take over each other's undelivered data, and share no work. Each
