@@ -19,8 +19,8 @@ const HEADROOM: f64 = 2.0;
 const HEADROOM_AT_SHORTEST: f64 = 3.0;
 /// The time in which a tenant tries to deliver its backlog, as in Prometheus.
 const CATCH_UP: Duration = Duration::from_secs(20);
-/// The age up to which waiting requests are a burst, such as one large scrape. They go as fast as the endpoint takes them,
-/// unless its answers take [`GROWTH`] times the shortest round trip.
+/// The age up to which waiting requests are a burst, such as one large scrape. They go as fast as the endpoint takes them
+/// without a queue.
 const BURST_AGE_MAX: Duration = Duration::from_secs(2);
 /// The multiple of the taken requests that may be under way. It is the growth in each round trip, and bounds the delay
 /// that the requests cause.
@@ -47,6 +47,8 @@ struct State {
     busy_lanes: usize,
     /// The requests of these lanes beyond the first one.
     extra: usize,
+    /// The requests that are sent, and have no answer yet.
+    under_way: usize,
     /// The numbers of extra requests that were begun, and of full requests that were taken.
     extra_total: u64,
     taken_total: u64,
@@ -57,6 +59,8 @@ struct State {
     shortest: Duration,
     /// The moving average of the requests that the endpoint takes in the unloaded round trip.
     carried: f64,
+    /// The most requests that were under way when one began that then overtook others quickly. The number fades.
+    overtaken: f64,
     rate_limit: RateLimit,
 }
 
@@ -71,7 +75,7 @@ struct Arrivals {
     before: Option<f64>,
 }
 
-/// A busy lane or an extra request. It counts until this is dropped.
+/// A busy lane or a request. It counts until this is dropped.
 pub(super) struct Place {
     limit: Arc<RequestLimit>,
     count: fn(&mut State) -> &mut usize,
@@ -83,6 +87,9 @@ pub(super) struct Begun {
     taken_total: u64,
     /// The number of extra requests that have ended.
     extra_ended: u64,
+    /// The number of requests that are under way, with this one.
+    under_way: usize,
+    _place: Place,
 }
 
 impl RequestLimit {
@@ -105,13 +112,11 @@ impl RequestLimit {
         let state = lock(&self.state);
         let to_keep_up = HEADROOM * state.arriving(state.unloaded);
         let to_catch_up = HEADROOM_AT_SHORTEST + lag.div_duration_f64(CATCH_UP);
-        let is_as_fast = state.round_trip <= state.shortest.mul_f64(GROWTH);
-        let needed = if lag < BURST_AGE_MAX && is_as_fast {
-            f64::INFINITY
-        } else {
-            to_keep_up.max(to_catch_up * state.arriving(state.shortest))
-        };
-        let limit = needed.ceil().min((GROWTH * state.carried).round());
+        let needed = to_keep_up.max(to_catch_up * state.arriving(state.shortest));
+        let mut limit = needed.ceil().min((GROWTH * state.carried).round());
+        if lag < BURST_AGE_MAX {
+            limit = limit.max((GROWTH * state.taken_without_queue()).round());
+        }
         state.running()
             < state
                 .rate_limit
@@ -130,9 +135,12 @@ impl RequestLimit {
         self.place(|state| &mut state.extra)
     }
 
-    pub(super) fn begin(&self) -> Begun {
+    pub(super) fn begin(self: &Arc<Self>) -> Begun {
+        let place = self.place(|state| &mut state.under_way);
         let state = lock(&self.state);
         Begun {
+            under_way: state.under_way,
+            _place: place,
             at: Instant::now(),
             taken_total: state.taken_total,
             extra_ended: state.extra_total - state.extra as u64,
@@ -161,17 +169,21 @@ impl RequestLimit {
         let taken = (state.taken_total - begun.taken_total) as f64;
         let carried = taken * state.unloaded.div_duration_f64(elapsed).min(1.0);
         state.note_carried(carried);
+        state.overtaken *= 1.0 - 1.0 / f64::from(AVERAGED);
+        if taken < begun.under_way as f64 && elapsed <= state.round_trip / 2 {
+            state.overtaken = state.overtaken.max(begun.under_way as f64);
+        }
     }
 
     /// Notes that a request has failed, which has carried nothing.
     pub(super) fn note_failed(&self) {
-        lock(&self.state).note_carried(0.0);
+        lock(&self.state).note_failure();
     }
 
     /// Notes that the endpoint has answered 429.
     pub(super) fn note_too_many(&self, begun: &Begun) {
         let state = &mut *lock(&self.state);
-        state.note_carried(0.0);
+        state.note_failure();
         let refusal = Refusal {
             began: begun.at,
             had_extra: begun.extra_ended < state.extra_total,
@@ -204,6 +216,19 @@ impl State {
     fn is_unloaded_in_doubt(&self) -> bool {
         self.round_trip > self.unloaded.mul_f64(MARGIN)
             && self.carried < MARGIN * self.arriving(self.unloaded)
+    }
+
+    /// Returns the number of requests that the endpoint is known to take side by side. A queue makes all answers slower
+    /// and keeps their order. If the answers only vary, their average says little, but fast ones overtake the others.
+    fn taken_without_queue(&self) -> f64 {
+        let is_as_fast = self.round_trip <= self.shortest.mul_f64(GROWTH);
+        let carried = if is_as_fast { self.carried } else { 0.0 };
+        carried.max(self.overtaken)
+    }
+
+    fn note_failure(&mut self) {
+        self.note_carried(0.0);
+        self.overtaken *= 0.75;
     }
 
     fn note_carried(&mut self, requests: f64) {

@@ -285,10 +285,6 @@ async fn requests_that_gain_nothing_are_not_added() {
 async fn a_burst_is_sent_at_once_to_a_far_store_but_crowds_no_slow_one() {
     let far = run_in_bursts(Status::Unavailable, 1, (10.0, 150), 0, |_| (FAR, true)).await;
     assert!(far.latest < Duration::from_millis(1500), "{far:?}");
-    let mut random = Random::new(2);
-    let store = move |_| (random.millis(50..250), true);
-    let varying = run_in_bursts(Status::Unavailable, 1, (10.0, 150), 0, store).await;
-    assert!(varying.latest < Duration::from_millis(1500), "{varying:?}");
     let slow = run_in_bursts(Status::Unavailable, 1, (10.0, 150), 0, serial(20)).await;
     assert!(slow.most_at_a_time <= 4, "{slow:?}");
     let shared = run_in_bursts(Status::Unavailable, 8, (3.0, 30), 0, serial(50)).await;
@@ -296,6 +292,27 @@ async fn a_burst_is_sent_at_once_to_a_far_store_but_crowds_no_slow_one() {
     let store = limited(20.0, 20.0);
     let limited = run_in_bursts(Status::TooManyRequests, 1, (10.0, 150), 0, store).await;
     assert!(10 * limited.failed < limited.taken, "{limited:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_is_sent_at_once_if_answers_vary_but_not_if_they_also_queue() {
+    let times: [fn(&mut Random) -> Duration; 3] = [
+        |random| random.millis(50..250),
+        |random| random.millis(10..290),
+        |random| Duration::from_millis(40 + 220 * random.below(2) as u64),
+    ];
+    for seed in 0..6 {
+        for time in times {
+            let mut random = Random::new(seed);
+            let store = move |_| (time(&mut random), true);
+            let far = run_in_bursts(Status::Unavailable, 1, (10.0, 150), 0, store).await;
+            assert!(far.latest < Duration::from_millis(1500), "{seed}: {far:?}");
+        }
+        let (mut queue, mut random) = (serial(20), Random::new(seed));
+        let store = move |now| (queue(now).0 + random.millis(0..100), true);
+        let slow = run_in_bursts(Status::Unavailable, 1, (10.0, 150), 0, store).await;
+        assert!(slow.most_at_a_time <= 10, "{seed}: {slow:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
