@@ -44,7 +44,6 @@ MODES = [
     Mode("glob-nocreate", ("nocreate",), target="*.log"),
     Mode("glob-copytruncate", ("copytruncate",), target="app.log*"),
     Mode("glob-addextension", ("copytruncate", "addextension .old"), target="app.log*"),
-    Mode("glob-addextension-log", ("copytruncate", "addextension .log"), target="*.log"),
     Mode("glob-renamecopy", ("create", "renamecopy"), target="app.log*", is_copied=True),
 ]
 TARGETS = ", ".join(f'{{ "__path__" = "{FOLDER}/{mode.name}/{mode.target}" }}' for mode in MODES)

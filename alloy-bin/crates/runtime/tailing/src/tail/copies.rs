@@ -1,8 +1,8 @@
 //! A copy has the position of its original, so `copytruncate` and `renamecopy` within a glob double nothing.
 //!
 //! Different files may have equal bytes. So a file counts as a copy only if it has a rotated name of the original, and
-//! the original was truncated or deleted since the file was written. While the original still has them, the file waits
-//! for a limited time. In any doubt it is read from its beginning.
+//! the original was truncated or deleted since the file was written. While the original still has them, a file whose name
+//! no other log has waits for a limited time. In any doubt it is read from its beginning.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -142,6 +142,8 @@ impl<'a> Candidate<'a> {
         for original in originals.iter().take(ORIGINALS_MAX) {
             let wait = match self.relation(original).unwrap_or(Relation::None) {
                 Relation::None => continue,
+                // Another log may have this name, and its lines must not be late.
+                Relation::Contained if !self.has_certain_name(original) => continue,
                 Relation::Contained => {
                     contained_in = Some((original.inode, self.seen.size));
                     TRUNCATION_WAIT
@@ -183,10 +185,13 @@ impl<'a> Candidate<'a> {
         // A copy is complete before its original ends.
         let written_ns = self.created_ns.max(unix_ns(self.seen.modified));
         let has_outlived = |end: End| written_ns > end.noticed_ns;
-        let is_certain = Naming::of(self.path, &original.path) == Some(Naming::Certain);
         original.inode != self.seen.identity.inode
             && !original.end.is_some_and(has_outlived)
-            && (is_certain || self.is_long_and_later(original))
+            && (self.has_certain_name(original) || self.is_long_and_later(original))
+    }
+
+    fn has_certain_name(&self, original: &Original) -> bool {
+        Naming::of(self.path, &original.path) == Some(Naming::Certain)
     }
 
     /// Returns true if equal bytes are hardly chance. Only a certain name together with a truncation needs no such proof.

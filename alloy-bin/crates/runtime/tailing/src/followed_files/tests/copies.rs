@@ -364,11 +364,19 @@ async fn a_number_before_the_extension_marks_only_a_long_and_later_file_as_a_cop
     ] {
         let (world, running) = World::with_original(&text(0..lines)).await;
         world.copy(name);
-        pass(3).await;
+        // A file that is found before the truncation is no copy.
+        pass(3 * (times as u64 - 1)).await;
         world.truncate();
         let expected = text(0..lines).repeat(times);
         world.assert_all(running, &expected).await;
     }
+
+    // Another worker's log has the same lines, and does not wait for a truncation.
+    let (world, running) = World::with_original(&text(0..200)).await;
+    world.copy("logs/app.1.log");
+    pass(3).await;
+    assert_eq!(world.receiver.lines().len(), 400);
+    world.assert_all(running, &text(0..200).repeat(2)).await;
 
     // Another worker's log has the same banner, and is older than the lines of `app.log`.
     let world = World::with_glob("logs/*.log");
