@@ -24,11 +24,6 @@ pub(super) struct Seen {
 }
 
 impl Seen {
-    /// Returns true if the file was written since the earlier look, and is no longer than it was. So it got no mere append.
-    pub(super) fn is_rewritten_since(&self, earlier: &Seen) -> bool {
-        self != earlier && self.size <= earlier.size
-    }
-
     /// Returns a hash of the properties. In one of 2^64 cases there is none.
     pub(super) fn digest(&self) -> Option<NonZeroU64> {
         let mut hasher = XxHash64::with_seed(0);

@@ -64,7 +64,7 @@ pub(crate) const READERS_MAX: usize = 64;
 const FINISH_MAX: Duration = Duration::from_secs(30);
 
 /// The interval at which a watched file is still checked, because the kernel does not report all changes.
-const WATCHED_POLL: Duration = Duration::from_secs(30);
+pub(crate) const WATCHED_POLL: Duration = Duration::from_secs(30);
 
 /// The interval at which rotated files that are no longer read are checked for lines.
 const GIVEN_UP_POLL: Duration = Duration::from_secs(5);

@@ -5,18 +5,22 @@
 //! tail is past it for good. If that tail reads the file again, as after a crash, its end replaces the lingering one.
 
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 use twox_hash::XxHash64;
 
+use super::opening::leads_to;
 use super::pending::Pending;
 use super::{Begin, Open, State, Step, Tail};
 use crate::Position;
 use crate::content::{COPY_MAX, Content, Opened};
+use crate::disk::Seen;
 use crate::follower::Ending;
 use crate::ledger::Seat;
+use crate::pool::WATCHED_POLL;
 use crate::put_off::Asking;
 use crate::rotated::Rotated;
 use alloy_component::{Fault, report};
@@ -93,9 +97,29 @@ pub(super) struct Lingerer {
     filled_since: Option<Instant>,
     /// True while the ledger gives the file to this tail.
     has_claim: bool,
-    /// True once the file has changed without growing.
-    pub(super) is_rewritten: bool,
+    /// The time at which the file began to linger.
+    since: Instant,
+    /// True once the file has had a change after which it is read from its beginning, if it returns to the path.
+    is_changed: bool,
     has_ended: bool,
+}
+
+impl Lingerer {
+    pub(super) fn note_look(&mut self, path: &Path, earlier: Option<Seen>, seen: Seen) {
+        self.is_changed = !self.may_continue(path, earlier, seen);
+    }
+
+    /// Returns true if the file keeps its position when it is back at the path. A changed file may have been rewritten
+    /// with the same first and last bytes. So it may only grow at the path, and so soon that a check of the path could
+    /// have missed its absence.
+    fn may_continue(&self, path: &Path, earlier: Option<Seen>, seen: Seen) -> bool {
+        let has_grown_at_path = |earlier: Seen| {
+            seen.size > earlier.size
+                && self.since.elapsed() < WATCHED_POLL
+                && leads_to(path, seen.identity.inode)
+        };
+        !self.is_changed && earlier.is_none_or(|one| one == seen || has_grown_at_path(one))
+    }
 }
 
 /// The side of the tail that follows the path.
@@ -178,15 +202,14 @@ impl Tail {
     }
 
     /// Returns the position of a lingering file that is back at the path, as when a link returns to its earlier target.
-    /// A file that was written without growing has none, because its first and last bytes may be the same by chance.
     pub(super) fn position_of_returned(&self, opened: &Opened) -> Option<Position> {
         let is_set_back = self.pending.lingering.as_ref()?.is_set_back;
         let tail = self.lingering(self.slot_of(opened.seen.identity.inode)?)?;
         // While the file is open, no other file can get its inode.
         let open = tail.state.open()?;
-        let is_rewritten = tail.pending.lingerer.as_ref()?.is_rewritten
-            || opened.seen.is_rewritten_since(&open.compared?);
-        (*opened.path == *self.claims.path && !is_set_back && !is_rewritten)
+        let lingerer = tail.pending.lingerer.as_ref()?;
+        let may_continue = lingerer.may_continue(&opened.path, Some(open.compared?), opened.seen);
+        (*opened.path == *self.claims.path && !is_set_back && may_continue)
             .then(|| open.follower.position())
     }
 
@@ -287,7 +310,8 @@ impl Tail {
             from: tail.position().map_or(0, |position| position.offset),
             filled_since: None,
             has_claim: false,
-            is_rewritten: false,
+            since: Instant::now(),
+            is_changed: false,
             has_ended: false,
         });
         let lingering = self.pending.lingering.get_or_insert_default();

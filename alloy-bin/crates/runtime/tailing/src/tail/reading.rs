@@ -138,10 +138,7 @@ impl Tail {
         let (before, position) = (open.follower.position(), open.position());
         let seen = open.content.look()?;
         match &mut self.pending.lingerer {
-            Some(lingerer) => {
-                let earlier = open.compared;
-                lingerer.is_rewritten |= earlier.is_some_and(|one| seen.is_rewritten_since(&one));
-            }
+            Some(lingerer) => lingerer.note_look(&self.claims.path, open.compared, seen),
             None => self.file_metrics.file_bytes.store(seen.size, Relaxed),
         }
         let is_changed = open.compared.is_some_and(|compared| compared != seen);

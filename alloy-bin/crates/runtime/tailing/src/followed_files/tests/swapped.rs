@@ -35,8 +35,8 @@ async fn a_folder_or_a_link_that_is_replaced_every_few_seconds_loses_no_line() {
 
 #[tokio::test(start_paused = true)]
 async fn a_link_that_returns_gives_only_the_lines_that_were_not_sent() {
-    // The first target goes on, or it was written anew while the link led elsewhere.
-    for (text, last) in [("0\n1\n3\n", 3), ("3\n4\n5\n", 5)] {
+    // The first target goes on at once, or is written anew, or is unchanged after minutes.
+    for (away, text, last) in [(0, "0\n1\n3\n", 3), (0, "3\n4\n5\n", 5), (200, "", 2)] {
         let folder = tempfile::tempdir_in("/dev/shm").unwrap();
         let path = |name: &str| folder.path().join(name);
         let link_to = |release: &str| {
@@ -54,7 +54,10 @@ async fn a_link_that_returns_gives_only_the_lines_that_were_not_sent() {
             pass(10).await;
         }
         world.assert_lines(0..=2);
-        fs::write(path("first/app.log"), text).unwrap();
+        pass(away).await;
+        if !text.is_empty() {
+            fs::write(path("first/app.log"), text).unwrap();
+        }
         link_to("first");
         pass(10).await;
         world.assert_lines(0..=last);
@@ -64,8 +67,13 @@ async fn a_link_that_returns_gives_only_the_lines_that_were_not_sent() {
 
 #[tokio::test(start_paused = true)]
 async fn a_link_that_returns_to_a_rewritten_file_loses_no_line_in_its_middle() {
-    // The file gets a further line, after the agent has seen it rewritten. Or the link returns at once.
-    for (pause, further) in [(10, "4\n"), (0, "")] {
+    // The file gets a further line after the agent has seen it rewritten, or it grows while it is rewritten. The link returns at once or later.
+    for (before, with_it, pause, further) in [
+        (0, "", 10, "4\n"),
+        (0, "", 0, ""),
+        (0, "4\n", 10, ""),
+        (30, "4\n", 0, ""),
+    ] {
         let folder = tempfile::tempdir_in("/dev/shm").unwrap();
         let path = |name: &str| folder.path().join(name);
         let link_to = |name: &str| {
@@ -83,8 +91,9 @@ async fn a_link_that_returns_to_a_rewritten_file_loses_no_line_in_its_middle() {
             link_to(name);
             pass(10).await;
         }
+        pass(before).await;
         let mut first = fs::File::options().write(true).open(path("first")).unwrap();
-        write!(first, "{banner}3\n{banner}").unwrap();
+        write!(first, "{banner}3\n{banner}{with_it}").unwrap();
         // The times of files are too coarse for the pauses of this test.
         let later = std::time::SystemTime::now() + Duration::from_secs(1);
         first.set_modified(later).unwrap();
@@ -94,7 +103,11 @@ async fn a_link_that_returns_to_a_rewritten_file_loses_no_line_in_its_middle() {
         pass(10).await;
         let mut lines = world.receiver.lines();
         lines.retain(|line| line != "9");
-        assert_eq!(lines.concat(), format!("123{}", further.trim()));
+        // The further line of a file that lingers is read there, too.
+        lines.sort();
+        lines.dedup();
+        let last = format!("{with_it}{further}");
+        assert_eq!(lines.concat(), format!("123{}", last.trim()));
         running.stop().await;
     }
 }
