@@ -54,6 +54,20 @@ pub(crate) struct Logs {
     copies: Mutex<BTreeMap<CopyName, Arc<EndpointLog>>>,
 }
 
+impl Drop for Logs {
+    /// A component can be removed before it has run, as when a starting member may not run its files. It has then reported no
+    /// backlog, and the other members would wait for that report after each interruption.
+    fn drop(&mut self) {
+        let has_runtime = tokio::runtime::Handle::try_current().is_ok();
+        if let Some(Link::Cluster(destination)) = self.link.get()
+            && *self.is_running.get_mut()
+            && has_runtime
+        {
+            destination.withdraw_later();
+        }
+    }
+}
+
 impl Logs {
     /// Opens the logs of other members that are in the folder of `own`.
     pub(crate) fn open(own: Sender) -> anyhow::Result<Self> {
