@@ -11,6 +11,7 @@ mod folder;
 
 use std::collections::VecDeque;
 use std::fs::{self, OpenOptions};
+use std::io::ErrorKind::{QuotaExceeded, StorageFull};
 use std::io::{self, Write as _};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -87,8 +88,19 @@ impl Store {
 
     /// Writes the entry if there is room. It is not synced.
     pub(crate) async fn keep(self: &Arc<Self>, entry: Entry) {
-        self.with_files(move |store, files| store.append(files, &entry.encode()))
-            .await;
+        let keep = move |store: &Store, files: &mut Files| {
+            let entry = entry.encode();
+            match store.append(files, &entry) {
+                // This is no fault of the folder, which would be listed until further data is refused.
+                Err(error) if matches!(error.kind(), StorageFull | QuotaExceeded) => {
+                    *files = store.find_files()?;
+                    store.report_eviction(entry.len() as u64, "the volume is full");
+                    Ok(())
+                }
+                result => result,
+            }
+        };
+        self.with_files(keep).await;
     }
 
     /// Gives space back to the log, and hands entries to `set_aside` when it is asked to send them again. Never returns.

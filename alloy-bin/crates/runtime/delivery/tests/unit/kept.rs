@@ -155,3 +155,36 @@ async fn a_file_is_read_up_to_its_damage_and_a_broken_store_stops_nothing() {
     wait_for_count(&outbox, |metrics| &metrics.rejected_items, 4).await;
     sending.stop().await;
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_full_volume_is_no_lasting_fault_of_the_folder() {
+    for is_full in [true, false] {
+        let world = World::new().await;
+        world.receiver.answer(Answer::Refuse(400));
+        let folder = RefusedFolder::of_log(&world.options.directory);
+        let account = Account::new("test".into(), Flow::Stores);
+        let outbox = account.scope(world.open()).await;
+        let sending = account.enter(|| send(&outbox));
+        accept(&outbox, 0..1).await;
+        bounded(outbox.flush(PATIENCE)).await;
+        std::fs::remove_file(folder.path().join("0000000000.data")).unwrap();
+        if is_full {
+            let next = folder.path().join("0000000001.data");
+            std::os::unix::fs::symlink("/dev/full", next).unwrap();
+        } else {
+            std::fs::remove_dir(folder.path()).unwrap();
+            std::fs::write(folder.path(), "").unwrap();
+        }
+        accept(&outbox, 1..2).await;
+        bounded(outbox.flush(PATIENCE)).await;
+        let listed = async || {
+            let mut problems = account.problems().into_iter();
+            problems.find(|problem| problem.title == "Refused data is not kept")
+        };
+        let problem = eventually("a problem is listed", listed).await;
+        let blames_folder = problem.detail.starts_with("cannot use the folder");
+        assert_eq!(blames_folder, !is_full, "{problem:?}");
+        sending.stop().await;
+    }
+}
