@@ -75,7 +75,9 @@ impl Ownership {
     /// If a hanging call blocks the handover, too, the member is stuck and silent, and the others go on as after its death.
     pub(crate) async fn probe_storage(&self) {
         loop {
-            tokio::time::sleep(HEALTH_INTERVAL).await;
+            // Only one second lies between the beginning of a handover and the silence.
+            let looks = if storage_watch::is_urgent() { 10 } else { 1 };
+            tokio::time::sleep(HEALTH_INTERVAL / looks).await;
             storage_watch::look();
             let failing = self.destinations().failing_sinks();
             let (mut is_another_able, mut has_work) = (false, self.destinations().has_backlog());

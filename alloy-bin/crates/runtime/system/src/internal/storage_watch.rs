@@ -97,6 +97,12 @@ pub fn is_broken_for(folder: Option<&Path>) -> bool {
     CALLS.is_broken_for(folder)
 }
 
+/// Returns true while the time for an orderly handover is about to begin or is running out, because a call does not return.
+pub fn is_urgent() -> bool {
+    let soon = HANGS_AFTER - Duration::from_secs(1);
+    CALLS.older_than(soon).is_some() && CALLS.older_than(BLOCKS_AFTER).is_none()
+}
+
 /// Sets whether this agent has work that another one could take. It is kept current, because a call can block all tasks.
 pub fn set_replaceable(is_replaceable: bool) {
     CALLS
