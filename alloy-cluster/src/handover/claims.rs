@@ -368,8 +368,9 @@ impl Handover {
         } else if was_in_doubt || self.is_on_hold() {
             // A key that has to wait for other members is claimed when the wait ends.
             self.place(now, key);
-        } else if was_outranked {
-            // The first state that outranks this node's may be an old copy, and another member may have the newest.
+        } else if was_outranked || self.table.are_states_saved() && !self.table.has_state(key) {
+            // The first state that outranks this node's may be an old copy, and another member may have the newest. A key
+            // without a state may have started alone, and the member that has claimed it may have one.
             self.ask_everybody(now, key);
         } else {
             self.start(now, key, Knowledge::Certain);
