@@ -3,22 +3,36 @@
 //! Each record is compressed alone, and has all its names once. For small records these are much of the request, so such a
 //! request is compressed again as a whole. Large records would gain too little for the CPU time.
 
+use std::sync::{Mutex, PoisonError};
+
 use bytes::Bytes;
 
-use alloy_formats::{SpliceError, compress, decompress, decompressed_len, join};
+use alloy_formats::{SpliceError, compress, decompressed_len, join};
 
 /// The mean uncompressed size up to which records count as small: about 100 series.
 const SMALL_RECORD_BYTES: usize = 12 << 10;
+/// The largest buffer that is kept: a request of 2,000 samples has about a quarter of it.
+const KEPT_BYTES_MAX: usize = 1 << 20;
+
+/// The buffer for an uncompressed request. New memory would take a quarter of the time for compressing it again.
+static BUFFER: Mutex<Vec<u8>> = Mutex::new(Vec::new());
 
 /// Returns one block with the content of all.
 pub(super) fn join_records(blocks: &[Bytes]) -> Result<Bytes, SpliceError> {
     let joined = join(blocks)?;
     let are_small = |bytes| blocks.len() > 1 && bytes <= blocks.len() * SMALL_RECORD_BYTES;
-    if !decompressed_len(&joined).is_some_and(are_small) {
+    let Some(bytes) = decompressed_len(&joined).filter(|bytes| are_small(*bytes)) else {
         return Ok(joined);
-    }
+    };
+    let buffer = || BUFFER.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut plain = std::mem::take(&mut *buffer());
+    plain.resize(bytes.max(plain.len()), 0);
     // A damaged record stays as it is: the endpoint will refuse it and name the reason.
-    let again = decompress(&joined).map(|plain| compress(&plain));
+    let length = snap::raw::Decoder::new().decompress(&joined, &mut plain);
+    let again = length.ok().map(|length| compress(&plain[..length]));
+    if plain.capacity() <= KEPT_BYTES_MAX {
+        *buffer() = plain;
+    }
     Ok(again
         .filter(|again| again.len() < joined.len())
         .map_or(joined, Bytes::from))
@@ -26,8 +40,8 @@ pub(super) fn join_records(blocks: &[Bytes]) -> Result<Bytes, SpliceError> {
 
 #[cfg(test)]
 mod tests {
-    use alloy_formats::RemoteWriteEncoder;
     use alloy_formats::telemetry::{Labels, SampleBatch};
+    use alloy_formats::{RemoteWriteEncoder, decompress};
 
     use super::*;
 
