@@ -12,6 +12,9 @@ timing within the agents.
   --keep FOLDER         saves the logs and the evidence of each run there. A run that fails keeps them in any case
   --judge FOLDER        judges the saved evidence of one run again, without agents. It is a pickle, so use only your own
   --older PROGRAM       every second member is this agent. Only lost lines count then, because the other promises need all members
+  --minutes 45          three members, also with sums for two tenants, get the faults of this seed and the following ones for that
+                        time, at most 50 minutes. One never restarts. Its memory, open files, threads and disk use have to end where
+                        they began, and no line may be lost
 
 The checker finds lost, doubled and reordered items, missing and false staleness markers, wrong reports of losses, and
 targets whose newest stored sample is too old. It has to find 95 % of each kind of injected fault. Most budgets for pushed
@@ -32,18 +35,19 @@ import pickle
 import random
 import re
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from drill import schedule
+from drill import day, schedule
 from drill.checker import Checker
 from drill.differences import Harm
 from drill.evidence import FILES, TARGETS, Event, Evidence
 from drill.faults import Faults
-from drill.members import LOGS, Member, make_network
+from drill.members import LOGS, Member, make_network, sums_of_tenants
 from drill.verdict import judge
 from drill.world import World
 from lib import OPTIONS, fail, main, members_agree, start, wait_until
@@ -61,6 +65,13 @@ PASSED = "OK: all faults have stayed within their budgets."
 def test() -> None:
     seed = OPTIONS.seed or str(random.randrange(1_000_000))
     plan = schedule.draw(int(seed)) if seed.isdigit() else schedule.listed()[seed]
+    minutes = float(OPTIONS.minutes or 0)
+    if minutes:
+        # The queries for the evidence cover an hour.
+        if minutes > 50:
+            fail("--minutes may be at most 50")
+        plan = schedule.Schedule(day.FOUNDERS, [])
+        signal.alarm(int(60 * minutes) + 1200)
     print(
         f"seed {seed}: {', '.join(plan.founders)} form the cluster",
         *plan.faults,
@@ -73,8 +84,11 @@ def test() -> None:
     world = set_up(plan)
     faults = Faults(world)
     try:
-        faults.run(plan.faults)
-        time.sleep(AFTERMATH_S)
+        if minutes:
+            reasons = day.run_day(world, faults, int(seed), minutes)
+        else:
+            faults.run(plan.faults)
+            time.sleep(AFTERMATH_S)
         world.is_over, world.evidence.end = True, time.time()
         evidence = wait_for_delivery(world)
         (LOGS / EVIDENCE).write_bytes(pickle.dumps(evidence))
@@ -82,7 +96,7 @@ def test() -> None:
         (LOGS / "requests.log").write_text("".join(world.notes))
         if OPTIONS.keep:
             shutil.copytree(LOGS, pathlib.Path(OPTIONS.keep, f"{seed}-{time.strftime('%H%M%S')}"))
-    reasons = judge(evidence)
+    reasons = reasons + day.lost_lines(evidence) if minutes else judge(evidence)
     faults.check_processes()
     if reasons:
         fail(f"seed {seed}: {', '.join(reasons)}")
@@ -92,9 +106,8 @@ def set_up(plan: schedule.Schedule) -> World:
     LOGS.mkdir()
     make_network()
     programs = itertools.cycle([OPTIONS.alloy, OPTIONS.older or OPTIONS.alloy])
-    members = [
-        Member(name, program) for name, program in zip(schedule.NAMES, programs, strict=False)
-    ]
+    more = sums_of_tenants() if OPTIONS.minutes else ""
+    members = [Member(name, next(programs), more) for name in schedule.NAMES]
     founders = [member for member in members if member.name in plan.founders]
     evidence = Evidence(
         has_older_members=bool(OPTIONS.older),
@@ -198,5 +211,6 @@ if __name__ == "__main__":
         needs=["prometheus", "iptables", "nsenter"],
         seed="",
         older="",
+        minutes="",
         keep="",
     )

@@ -54,6 +54,20 @@ otelcol.exporter.otlphttp "store" {{
 """.replace("; ", "\n")
 
 
+def sums_of_tenants() -> str:
+    """Returns the further components of a day. Their pods come and go, and belong to two tenants."""
+    world = f"http://{WORLD}:{WORLD_PORT}"
+    return f"""
+discovery.http "pods" {{ url = "{world}/pods"; refresh_interval = "2s" }}
+prometheus.scrape "pods" {{
+  targets = discovery.http.pods.targets; forward_to = [prometheus.remote_write.tenants.receiver]
+  scrape_interval = "{INTERVAL_S}s"; scrape_timeout = "{INTERVAL_S}s"; clustering {{ enabled = true; group_by = ["service"] }}
+  aggregate {{ match = `{{__name__="requests_total"}}`; without = ["instance", "pod"] }}
+}}
+prometheus.remote_write "tenants" {{ endpoint {{ url = "{world}/sums"; tenant_label = "team" }}; wal {{ segment_bytes = "1MiB" }} }}
+""".replace("; ", "\n")
+
+
 def make_network() -> None:
     # `ip netns` keeps its names below /run. This mount is seen by the drill alone.
     run("mount", "-t", "tmpfs", "tmpfs", "/run")
@@ -66,7 +80,8 @@ def make_network() -> None:
 
 
 class Member(Program):
-    def __init__(self, name: str, program: str) -> None:
+    def __init__(self, name: str, program: str, more_components: str) -> None:
+        self.more_components = more_components
         self.volume, self.config = FOLDER / f"{name}-volume", FOLDER / f"{name}.alloy"
         flags = [
             f"--storage.path={self.volume}",
@@ -108,7 +123,7 @@ class Member(Program):
 
     def configure(self, label: str, revision: int) -> None:
         draft = self.config.with_suffix(".draft")
-        draft.write_text(configuration(label, revision))
+        draft.write_text(configuration(label, revision) + self.more_components)
         draft.replace(self.config)
 
     def mount_volume(self) -> None:

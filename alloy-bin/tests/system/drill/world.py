@@ -41,6 +41,8 @@ NAMES_BY_ADDRESS = {address: name for name, address in ADDRESSES.items()}
 STALL_S = 0.4
 # Segments are allocated ahead, so a full disk is felt only when one is full. Pages of this size fill one within a few scrapes.
 PADDING_BYTES = 200_000
+# The tenants of the sums, the number of their pods, and the life of a pod.
+TENANTS, PODS, POD_S = ("red", "blue"), 12, 120
 
 
 class World:
@@ -53,6 +55,8 @@ class World:
         # The requests to Prometheus with their bodies, which are decoded when the faults are over.
         self.undecoded: list[tuple[Write, bytes]] = []
         self.turns = itertools.count()
+        # The tenants whose sums Prometheus has taken.
+        self.tenants: set[str] = set()
         # The lines of `requests.log`. They are written at the end, so that no answer waits for the disk.
         self.notes: list[str] = []
         # In memory, so that a busy disk delays nothing.
@@ -211,6 +215,15 @@ class World:
         ]
         return json.dumps(groups).encode()
 
+    def list_pods(self) -> bytes:
+        groups = []
+        for place in range(PODS):
+            pod = f"{place}-{int(time.time() / POD_S + place / PODS)}"
+            labels = {"pod": pod, "service": str(place % 6), "team": TENANTS[place % 2]}
+            labels["__metrics_path__"] = f"/pod/{pod}"
+            groups.append({"targets": [f"{WORLD}:{WORLD_PORT}"], "labels": labels})
+        return json.dumps(groups).encode()
+
     def page(self, target: int, member: str) -> tuple[int, bytes]:
         with self.lock:
             number = len(self.evidence.answers)
@@ -226,6 +239,17 @@ class World:
         return number, f"answer {number}\n{generation}{padding}".encode()
 
     def store_samples(self, body: bytes, headers: dict[str, str], member: str) -> tuple[int, bytes]:
+        status, said = self.write(body, headers)
+        self.undecoded.append((Write(member, time.time(), status < 300, ()), body))
+        return status, said
+
+    def store_sums(self, body: bytes, headers: dict[str, str]) -> tuple[int, bytes]:
+        status, said = self.write(body, headers)
+        if status < 300 and b"requests_total" in unsnap(body):
+            self.tenants.add({name.lower(): it for name, it in headers.items()}["x-scope-orgid"])
+        return status, said
+
+    def write(self, body: bytes, headers: dict[str, str]) -> tuple[int, bytes]:
         begin, connection = (
             time.time(),
             http.client.HTTPConnection("127.0.0.1", self.prometheus.port),
@@ -235,7 +259,6 @@ class World:
         said = answer.read()
         connection.close()
         self.note_delay(begin)
-        self.undecoded.append((Write(member, time.time(), answer.status < 300, ()), body))
         return answer.status, said
 
     def store_lines(self, body: bytes, member: str) -> None:
@@ -301,10 +324,17 @@ class Handler(Quiet):
 
     def do_GET(self) -> None:
         member = NAMES_BY_ADDRESS[self.client_address[0]]
-        if self.path != "/targets":
+        if self.path.startswith("/page/"):
             self.serve_page(member)
+        elif self.path.startswith("/pod/"):
+            count = int(time.monotonic())
+            lines = [f'requests_total{{path="{path}"}} {count}\n' for path in range(50)]
+            page = "".join(["# TYPE requests_total counter\n", *lines])
+            self.answer(200, page.encode(), Content_Type="text/plain; version=0.0.4")
         elif self.world.is_now("discovery away", member):
             self.answer(503)
+        elif self.path == "/pods":
+            self.answer(200, self.world.list_pods(), Content_Type="application/json")
         else:
             self.answer(200, self.world.list_targets(member), Content_Type="application/json")
 
@@ -343,6 +373,8 @@ class Handler(Quiet):
             status = 503
         elif self.path == "/samples":
             status, said = self.world.store_samples(body, dict(self.headers), member)
+        elif self.path == "/sums":
+            status, said = self.world.store_sums(body, dict(self.headers))
         elif self.path == "/lines":
             self.world.store_lines(body, member)
         else:

@@ -1,0 +1,115 @@
+"""A day in production, compressed: three members get the faults of one seed after the other, and one of them never restarts."""
+
+import dataclasses
+import itertools
+import pathlib
+import re
+import time
+
+from lib import fail
+
+from . import schedule
+from .checker import Checker
+from .differences import Harm
+from .evidence import Evidence
+from .faults import Faults
+from .members import Member
+from .schedule import FOR_GOOD, OF_PROCESSES, Fault
+from .world import TENANTS, World
+
+FOUNDERS = schedule.NAMES[:3]
+# A restart would hide what this member keeps.
+SURVIVOR = FOUNDERS[0]
+# The time without faults before the first measurement.
+WARM_UP_S = 60
+# The time without faults before the last measurement. Rotated files stay open for five minutes.
+CALM_S = 330
+
+
+@dataclasses.dataclass(frozen=True)
+class Usage:
+    """What a member takes of the machine. The folders of refused data have a limit of their own, and do not count."""
+
+    memory_mib: float
+    open_files: int
+    threads: int
+    disk_mib: float
+
+    @staticmethod
+    def of(member: Member) -> "Usage":
+        process = pathlib.Path(f"/proc/{member.process().pid}")
+        status = dict(re.findall(r"(\w+):\s+(\d+)", (process / "status").read_text()))
+        files = [path for path in member.volume.rglob("*") if "refused" not in path.parts]
+        return Usage(
+            round(int(status["RssAnon"]) / 1024, 1),
+            len(list((process / "fd").iterdir())),
+            int(status["Threads"]),
+            round(sum(path.stat().st_blocks for path in files) / 2048, 1),
+        )
+
+    @staticmethod
+    def least(member: Member) -> "Usage":
+        """Returns the lowest values of 20 s, because requests, threads and segments come and go."""
+        seen = []
+        end = time.time() + 20
+        while time.time() < end:
+            # A file of the volume can vanish during a look.
+            try:
+                seen.append(dataclasses.astuple(Usage.of(member)))
+            except FileNotFoundError:
+                continue
+            time.sleep(1)
+        return Usage(*map(min, zip(*seen, strict=True)))
+
+    def growth_since(self, first: "Usage") -> list[str]:
+        """Returns the names of the values that have grown by more than chance. Each of the four WALs has segments of 1 MiB."""
+        limits = Usage(
+            1.25 * first.memory_mib, first.open_files + 4, first.threads + 2, first.disk_mib + 4
+        )
+        names = [field.name for field in dataclasses.fields(self)]
+        return [name for name in names if getattr(self, name) > getattr(limits, name)]
+
+
+def faults_of(seed: int) -> list[Fault]:
+    """Returns those faults of a seed that keep the three members, and the process of the survivor."""
+    faults = []
+    for fault in schedule.draw(seed).faults:
+        ends_process = fault.kind in OF_PROCESSES - {"stall"}
+        allowed = FOUNDERS[1:] if ends_process else FOUNDERS
+        members = tuple(name for name in fault.members if name in allowed)
+        if fault.kind not in {"join", *FOR_GOOD} and (members or not fault.members):
+            faults.append(dataclasses.replace(fault, members=members))
+    return faults
+
+
+def run_day(world: World, faults: Faults, first_seed: int, minutes: float) -> list[str]:
+    """Makes faults for this time. Returns the resources that the survivor has not given back."""
+    survivor = faults.members[SURVIVOR]
+    time.sleep(WARM_UP_S)
+    first = Usage.least(survivor)
+    print(f"at the beginning: {first}", flush=True)
+    end = time.time() + 60 * minutes
+    for seed in itertools.count(first_seed):
+        if time.time() >= end:
+            break
+        since_s = time.time() - world.evidence.begin
+        later = [dataclasses.replace(one, at_s=since_s + one.at_s) for one in faults_of(seed)]
+        if later:
+            faults.run(later)
+        print(f"after seed {seed}: {Usage.least(survivor)}", flush=True)
+    time.sleep(CALM_S)
+    last = Usage.least(survivor)
+    print(f"at the end: {last}", flush=True)
+    if world.tenants != set(TENANTS):
+        fail(f"the sums have arrived for the tenants {world.tenants}")
+    return [f"{name} has grown" for name in last.growth_since(first)]
+
+
+def lost_lines(evidence: Evidence) -> list[str]:
+    """Prints the differences that no budget covers. Only lost lines count, because the budgets are for schedules of one seed."""
+    charges = Checker(evidence).check(evidence)
+    harms = [charge.difference.harm for charge in charges if not charge.budget]
+    for harm in dict.fromkeys(harms):
+        print(f"without a budget: {harms.count(harm)} x {harm}")
+    print(f"total: {len(evidence.answers)} x scrape, {len(evidence.lines)} x line")
+    return [str(Harm.LINE_LOST)] if Harm.LINE_LOST in harms else []
