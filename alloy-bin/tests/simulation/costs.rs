@@ -13,7 +13,6 @@ use crate::promise::history::{Item, Ms, ROW_MS, SLOT_MS, TARGETS};
 use crate::promise::run::{Hit, Run};
 use crate::promise::schedule::Kind;
 use crate::promise::times::{ABSENCE_MS, DETECTION_MS, LAST_MS, PAUSE_MS, TAKEOVER_MS};
-use crate::targets::GROUP_MS;
 
 /// The number of members that save the position of a shared file.
 const POSITION_HOLDERS: usize = 3;
@@ -106,12 +105,6 @@ fn of_samples(run: &Run) -> Vec<Budget> {
         budgets.push(budget(Harm::Lost, run.passed_by_clocks.clone()));
         // `clocks.rs` notes the slots that a sample from ahead has filled as waits.
         budgets.push(budget(Harm::Missed, budgets::waiting(run)));
-        // A member whose clock is set leaves out the next scrape, which can begin a moment after its slot.
-        for &key in hit.keys.range(..TARGETS) {
-            let times = [hit.fault.at + SLOT_MS - GROUP_MS, hit.fault.at + SLOT_MS];
-            let next = times.into_iter().filter_map(|at| Item::latest(key, at));
-            budgets.push(budget(Harm::Missed, next.collect()).at_most(1));
-        }
         // A new owner whose clock is ahead scrapes at once, because the slot is a new one by its clock. So does one that
         // claims its target again after a failure.
         let follows_failure = |at: Ms| {
@@ -189,9 +182,10 @@ fn of_shared_lines(run: &Run) -> Vec<Budget> {
     budgets
 }
 
-/// Lines are lost only with a volume, and read again only after a power failure.
+/// Lines are lost only with a volume or before the agent has seen any, and read again only after a power failure.
 fn of_local_lines(run: &Run) -> Vec<Budget> {
-    let mut budgets = Vec::new();
+    let cause = Cause::at_any_time("Lines of files: `copytruncate` rotates the first lines");
+    let mut budgets = vec![Budget::new(cause, Harm::Lost, run.truncated_unseen.clone())];
     for hit in &run.hits {
         let last_lines = |event, harm| {
             let cause = hit.cause(event);

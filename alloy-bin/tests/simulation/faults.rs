@@ -28,6 +28,7 @@ impl World {
         self.faults.push((fault, hosts.clone()));
         match fault.kind {
             kind if ROLLOUTS.contains(&kind) => self.roll_out(fault),
+            Kind::DiscoveryAway => self.discovery_away = Some(fault),
             Kind::LongBatchWait => self.configuration.lengthen_batch_wait(),
             Kind::Rotation => self.rotate_files(fault.choice),
             Kind::RollingRestart | Kind::RollingReplacement => {

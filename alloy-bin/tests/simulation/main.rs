@@ -9,7 +9,7 @@
 //! | `configuration.rs` | the agents' file |
 //! | `network.rs`, `http.rs`, `servers.rs` | packets, messages, and the faults of endpoints |
 //! | `targets.rs`, `store.rs`, `files.rs`, `clients.rs` | the sources and the endpoints |
-//! | `evidence.rs`, `observer.rs` | the items of a run, and the work that each fault has hit |
+//! | `evidence.rs`, `observer.rs`, `limits.rs` | the items of a run, the work that each fault has hit, and the facts behind some limits |
 //! | `costs.rs`, `clocks.rs`, `markers.rs`, `reports.rs`, `ending.rs` | the checks that the library's simulation lacks |
 //! | `ordinary_days.rs`, `ordinary_days.txt` | the runs that have no budget |
 //! | `rare_days.txt`, `rare_faults.txt` | further runs without and with budgets, each of which needs one safeguard |
@@ -49,6 +49,7 @@ mod files;
 mod freshness;
 mod healthy_days;
 mod http;
+mod limits;
 mod machine;
 mod markers;
 mod network;
@@ -231,7 +232,21 @@ fn data_that_always_fails_takes_at_most_one_member_out() {
 }
 
 #[test]
-fn the_limits_of_markers_excuse_nothing_without_their_facts() {
+fn a_member_whose_sync_hangs_hands_over_before_it_falls_silent() {
+    learn_offsets();
+    // The sync begins just after one of the member's looks at its storage.
+    let schedule = Schedule::parse(
+        "seed 16, 3 members
+         16600 to 40000 ms: SlowDisk (1)",
+    );
+    let mut world = World::new(&schedule.unwrap());
+    world.run_until(35_000);
+    assert!(world.trace.contains("does not return"));
+    assert!(!world.trace.contains("a member is down"));
+}
+
+#[test]
+fn the_limits_excuse_nothing_without_their_facts() {
     let check = |text: &str, remove_fact: fn(&mut Evidence), expected: &str| {
         let mut evidence = simulate(&Schedule::parse(text).unwrap()).evidence;
         remove_fact(&mut evidence);
@@ -251,6 +266,20 @@ fn the_limits_of_markers_excuse_nothing_without_their_facts() {
          16300 to 17300 ms: Restart (0)",
         |evidence| evidence.last_members.clear(),
         "NoMarker",
+    );
+    check(
+        "seed 8, 3 members, until 45000 ms
+         15000 to 36000 ms: Unlisted (1)
+         32000 to 42000 ms: DiscoveryAway (0)",
+        |evidence| evidence.run(Stream::Samples).waits.clear(),
+        "Samples Missed",
+    );
+    check(
+        "seed 1, 3 members, until 16000 ms
+         4987 to 4987 ms: Rotation (1)
+         6987 to 6987 ms: Rotation (1)",
+        |evidence| evidence.run(Stream::LocalLines).truncated_unseen.clear(),
+        "LocalLines Lost",
     );
 }
 

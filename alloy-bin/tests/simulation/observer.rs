@@ -176,9 +176,10 @@ impl World {
     }
 
     pub(crate) fn look(&mut self) {
+        let is_refused = self.news().any(|line| line.contains("so it is not ready"));
         for host in self.running() {
-            // A load balancer sends nothing to a member that is no longer ready.
-            let may_change = self.has_fault(host, &[Kind::HangingDisk]);
+            // A load balancer sends nothing to a member that is no longer ready, and no program logs there.
+            let may_change = is_refused || self.has_fault(host, &[Kind::HangingDisk]);
             if may_change || !self.machines[host].member.as_ref().unwrap().is_ready {
                 let is_ready = self.ask(host, "/-/ready").is_some();
                 self.machines[host].member.as_mut().unwrap().is_ready = is_ready;
@@ -187,6 +188,8 @@ impl World {
         if self.now.is_multiple_of(2000) {
             self.note_moved_keys();
         }
+        self.note_silent_members();
+        self.note_dropped_targets();
         if self.may_all_wait() {
             let at = self.now;
             for run in self.evidence.runs.values_mut() {

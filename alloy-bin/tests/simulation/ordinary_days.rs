@@ -7,6 +7,7 @@ use crate::clients::{error_span, push_time};
 use crate::configuration::DECISION_WAIT_MS;
 use crate::costs::{self, items, pushed};
 use crate::evidence::{Evidence, Stream};
+use crate::limits::STUCK_MS;
 use crate::markers::UNMARKED;
 use crate::promise::budgets::table::DEATH;
 use crate::promise::budgets::{Budget, Harm, Rules};
@@ -18,8 +19,6 @@ use crate::promise::seeds::Simulation;
 use crate::promise::times::{DETECTION_MS, LAST_MS};
 use crate::{Agents, judge, simulate};
 
-/// The time after which a member whose disk hangs counts as stalled.
-const STUCK_MS: Ms = 11_000;
 const DEATHS: [Kind; 2] = [Kind::Kill, Kind::LostDisk];
 
 pub(crate) struct OrdinaryDays;

@@ -19,7 +19,7 @@ use crate::world::{Host, World};
 /// The number of slots for which a series `generation` exists.
 const GENERATION_SLOTS: u64 = 4;
 /// The time by which a scrape may come after its slot, because the agent begins scrapes in groups.
-pub(crate) const GROUP_MS: Ms = 500;
+const GROUP_MS: Ms = 500;
 /// The time in which an agent notices that a disk has room again, or that its network is back.
 const RETRY_MS: Ms = 2500;
 

@@ -66,6 +66,8 @@ pub(crate) struct World {
     pub(crate) configuration: Configuration,
     /// False if discovery lists no target any more.
     pub(crate) has_targets: bool,
+    /// The last failure of all discoveries.
+    pub(crate) discovery_away: Option<Fault>,
     /// The answer that DNS repeats while it is outdated.
     pub(crate) cached_addresses: Vec<Ipv4Addr>,
     pub(crate) random: StdRng,
@@ -114,6 +116,7 @@ impl World {
             faults: Vec::new(),
             configuration: Configuration::new(schedule),
             has_targets: true,
+            discovery_away: None,
             cached_addresses: Vec::new(),
             random: StdRng::seed_from_u64(schedule.seed),
             flights: BTreeMap::new(),

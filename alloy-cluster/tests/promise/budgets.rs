@@ -495,7 +495,14 @@ pub(crate) fn of_old_states(run: &Run) -> Vec<Budget> {
             let times = hit.fault.at - LAST_MS - ROW_MS..=hit.fault.end() + PAUSE_MS;
             // The state of a feed that is replayed stays at its first undelivered row.
             let is_replayed = restart.first.key >= REPLAYED && hit.pending.contains(&restart.first);
-            is_apart && hit.overlaps(run) && (times.contains(&restart.first.due()) || is_replayed)
+            // It also stays at an older row, if the other side has started there for lack of a newer state.
+            let is_of_other_side = run.restarts.iter().any(|other| {
+                let is_earlier = (hit.fault.at..at.min(hit.fault.end())).contains(&other.step.at);
+                is_earlier && other.first == restart.first && !other.has_state_in_reach
+            });
+            let is_its_state =
+                times.contains(&restart.first.due()) || is_replayed || is_of_other_side;
+            is_apart && hit.overlaps(run) && is_its_state
         });
         if has_reason && !restart.has_state_in_reach || is_of_rival {
             let cause = Cause {

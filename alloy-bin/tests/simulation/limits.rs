@@ -1,0 +1,98 @@
+//! The facts behind the limits in `docs/concepts/what-can-be-lost.md` that no fault of a schedule shows by itself.
+
+use std::collections::BTreeSet;
+
+use crate::configuration::REFRESH_MS;
+use crate::evidence::Stream;
+use crate::promise::history::{Item, Ms, TARGETS};
+use crate::promise::run::{Hit, LOOK_MS, SLOW_SENDER_MS, Wait};
+use crate::promise::schedule::{Fault, Kind};
+use crate::world::{Host, World};
+
+/// The time after which a member whose disk hangs counts as stalled.
+pub(crate) const STUCK_MS: Ms = 11_000;
+/// The longest time between two looks of an agent at a file.
+const FILE_POLL_MS: Ms = 1000;
+
+impl World {
+    /// Returns the lines of the trace since the last look.
+    pub(crate) fn news(&self) -> impl Iterator<Item = &str> {
+        let time = |line: &str| line.split_whitespace().next()?.parse::<Ms>().ok();
+        let lines = self.trace.lines().rev();
+        lines.take_while(move |line| time(line).is_none_or(|at| at + LOOK_MS >= self.now))
+    }
+
+    /// Notes a stall for a member that has fallen silent because a sync hangs. That counts only beside another fault, which
+    /// can keep it from handing its work over in time.
+    pub(crate) fn note_silent_members(&mut self) {
+        for host in self.running() {
+            let down = format!("msg=\"a member is down\" member=m{host} ");
+            if self.may_fall_silent(host) && self.news().any(|line| line.contains(&down)) {
+                // The member goes on for 1.5 s after it has fallen silent, and the others need a little longer to notice.
+                let stall = Fault {
+                    at: self.now - 1000,
+                    lasts: SLOW_SENDER_MS - STUCK_MS,
+                    kind: Kind::Stall,
+                    choice: 0,
+                };
+                self.note_hit(stall, &[host]);
+            }
+        }
+    }
+
+    fn may_fall_silent(&self, host: Host) -> bool {
+        let hits = &self.evidence.runs[&Stream::Samples].hits;
+        let has = |kind: Kind, times: &dyn Fn(Fault) -> bool| {
+            let mut own = hits.iter().filter(|hit| hit.hosts == [host]);
+            own.any(|hit| hit.fault.kind == kind && times(hit.fault))
+        };
+        let hangs =
+            |fault: Fault| (fault.at + STUCK_MS..=fault.end() + SLOW_SENDER_MS).contains(&self.now);
+        let is_recent = |fault: Fault| self.now <= fault.end() + STUCK_MS;
+        let is_hindrance = |hit: &Hit| hit.fault.kind != Kind::SlowDisk && is_recent(hit.fault);
+        has(Kind::SlowDisk, &hangs)
+            && !has(Kind::Stall, &|stall| self.now <= stall.end())
+            && hits.iter().any(is_hindrance)
+    }
+
+    /// Notes the targets that nobody scrapes because one member has dropped them, and all discoveries have failed since. The
+    /// others cannot tell that from a removal. That member also stands in for none whose owner has a fault.
+    pub(crate) fn note_dropped_targets(&mut self) {
+        let (at, hits) = (self.now, &self.evidence.runs[&Stream::Samples].hits);
+        let is_current = |hit: &&Hit| at <= hit.fault.end() + REFRESH_MS;
+        let Some(away) = self
+            .discovery_away
+            .filter(|away| at <= away.end() + REFRESH_MS)
+        else {
+            return;
+        };
+        let has_dropped = |hit: &&Hit| {
+            let times = hit.fault.at..=hit.fault.end() + REFRESH_MS;
+            hit.fault.kind == Kind::Unlisted && times.contains(&away.at)
+        };
+        let Some(dropping) = hits.iter().find(has_dropped) else {
+            return;
+        };
+        let owners = hits.iter().filter(is_current).chain([dropping]);
+        let keys = BTreeSet::from_iter(owners.flat_map(|hit| hit.keys.range(..TARGETS).copied()));
+        for run in self.evidence.runs.values_mut() {
+            run.waits.extend(keys.iter().map(|&key| Wait { key, at }));
+        }
+    }
+
+    /// Notes the line that `copytruncate` rotates before the agent has to look at its file again, if that file was empty at
+    /// all earlier looks. `next` is the next line of the file.
+    pub(crate) fn note_truncation(&mut self, next: Item) {
+        let (now, run) = (self.now, self.evidence.run(Stream::LocalLines));
+        let unseen = run
+            .truncated_unseen
+            .iter()
+            .filter(|one| one.key == next.key);
+        let number = unseen.count() as u64;
+        let first = Item { number, ..next };
+        let written = run.history.items.get(&first).map(|life| life.accepted[0]);
+        if written.is_some_and(|step| now <= step.at + FILE_POLL_MS) {
+            run.truncated_unseen.push(first);
+        }
+    }
+}
