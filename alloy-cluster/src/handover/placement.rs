@@ -91,7 +91,8 @@ pub(super) struct Placer {
     /// The digest of the zones of the keys in the set; 0 if none has a zone.
     zones_digest: u64,
     has_announced_zones: bool,
-    uses_zones: bool,
+    /// True if the preferences of the keys count: their zones and their affinities.
+    uses_preferences: bool,
 }
 
 impl Placer {
@@ -108,7 +109,7 @@ impl Placer {
             all_pin: false,
             zones_digest: 0,
             has_announced_zones: false,
-            uses_zones: false,
+            uses_preferences: false,
         }
     }
 
@@ -224,11 +225,13 @@ impl Placer {
     /// Returns the zone whose members rank first for the key.
     fn zone_of(&self, key: Key) -> Option<&str> {
         let zone = self.overrides.zone(key)?;
-        self.uses_zones.then_some(&**zone)
+        self.uses_preferences.then_some(&**zone)
     }
 
     pub(super) fn affinity_of(&self, key: Key) -> Option<Key> {
-        self.overrides.affinity(key).filter(|_| self.uses_zones)
+        self.overrides
+            .affinity(key)
+            .filter(|_| self.uses_preferences)
     }
 
     pub(super) fn is_in_zone(&self, name: &NodeName, key: Key) -> bool {
@@ -288,7 +291,7 @@ impl Placer {
             .filter(|name| ranking.first() != Some(name))
             .cloned();
         Placement {
-            is_zone_ignored: zone.is_some() && !self.uses_zones,
+            is_zone_ignored: zone.is_some() && !self.uses_preferences,
             ranking,
             zone,
             moved_from,
@@ -300,7 +303,7 @@ impl Placer {
         self.sharder
             .assign(keys, view, &mut owners, &mut vec![0; keys.len()]);
         for (key, owner) in keys.iter().zip(&mut owners) {
-            if self.zone_hash(*key) != 0 || self.overrides.pin(*key, view).is_some() {
+            if self.preference_hash(*key) != 0 || self.overrides.pin(*key, view).is_some() {
                 *owner = self
                     .rank(*key, view, 1)
                     .first()
@@ -361,13 +364,13 @@ impl Placer {
     /// Notes that a key has joined the set of this node.
     pub(super) fn add_key(&mut self, now: Instant, key: Key) {
         self.key_sets.add_key(now, key);
-        self.zones_digest = self.zones_digest.wrapping_add(self.zone_hash(key));
+        self.zones_digest = self.zones_digest.wrapping_add(self.preference_hash(key));
     }
 
     /// Notes that a key has left the set of this node.
     pub(super) fn remove_key(&mut self, key: Key) {
         self.key_sets.remove_key(key);
-        self.zones_digest = self.zones_digest.wrapping_sub(self.zone_hash(key));
+        self.zones_digest = self.zones_digest.wrapping_sub(self.preference_hash(key));
     }
 
     /// Replaces the zones of these keys.
@@ -382,7 +385,7 @@ impl Placer {
             if self.overrides.zone(key) == zone.as_ref() {
                 continue;
             }
-            let before = self.zone_hash(key);
+            let before = self.preference_hash(key);
             self.overrides.set_zone(key, zone);
             moved.keys.extend(self.update_digest(key, before, table));
         }
@@ -398,7 +401,7 @@ impl Placer {
     ) -> Moved {
         let (mut keys, mut terms) = (Vec::new(), self.own_pins().clone());
         for &(key, affinity) in affinities {
-            let before = self.zone_hash(key);
+            let before = self.preference_hash(key);
             if self.overrides.affinity(key) != affinity {
                 self.overrides.set_affinity(key, affinity);
                 keys.extend(self.update_digest(key, before, table));
@@ -423,14 +426,14 @@ impl Placer {
     /// Replaces the key's part of the digest. Returns the key if it is in the table.
     fn update_digest(&mut self, key: Key, before: u64, table: &Table) -> Option<Key> {
         if table.get(key)?.wanted {
-            let difference = self.zone_hash(key).wrapping_sub(before);
+            let difference = self.preference_hash(key).wrapping_sub(before);
             self.zones_digest = self.zones_digest.wrapping_add(difference);
         }
         Some(key)
     }
 
     /// Returns the key's part of the digest of the zones. An affinity is compared like a zone, also by earlier versions.
-    fn zone_hash(&self, key: Key) -> u64 {
+    fn preference_hash(&self, key: Key) -> u64 {
         let zone = self.overrides.zone(key).map(|zone| Key::of(&**zone));
         let numbers = zone.into_iter().chain(self.overrides.affinity(key));
         numbers.fold(0, |sum, number| hash(sum ^ key ^ number))
@@ -446,8 +449,8 @@ impl Placer {
 
     /// Decides whether the zones count. Returns true if that has changed.
     fn review_zones(&mut self) -> bool {
-        let uses_zones = self.all_pin && !self.key_sets.do_zones_differ();
-        std::mem::replace(&mut self.uses_zones, uses_zones) != uses_zones
+        let uses_preferences = self.all_pin && !self.key_sets.do_zones_differ();
+        std::mem::replace(&mut self.uses_preferences, uses_preferences) != uses_preferences
     }
 
     pub(super) fn set_skew(&mut self, skew: Duration) {
