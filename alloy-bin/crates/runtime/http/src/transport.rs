@@ -40,8 +40,8 @@ use super::tls;
 use super::tls_mix_up::{explain_plain_failure, explain_tls_failure, with_plain_names};
 use super::watched::Watched;
 
-/// The idle connections that are kept for one host: one for each lane of an endpoint, and OTLP has
-/// the most lanes. A scrape target gets only one request at a time.
+/// The idle connections that are kept for one host: no more than the repetitions of a request, so that its last one gets a
+/// new connection. With HTTP/1.1, a burst of more parallel requests opens the other connections anew.
 const IDLE_CONNECTIONS: usize = REPEATS_MAX as usize;
 /// The timeout for opening a connection. The timeout of the request itself is usually shorter.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
