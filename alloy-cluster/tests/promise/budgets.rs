@@ -422,6 +422,11 @@ pub(crate) fn of_partition(hit: &Hit, run: &Run) -> Vec<Budget> {
         })
         .count()
         .max(1);
+    // Both sides may end a wait at different times, so that only the one that is cut off takes a slot.
+    let taken = accepted(run, &hit.processes, at..=end);
+    let is_cut_off = hit.fault.kind == Kind::CutOff;
+    let awaited = waiting(run).into_iter();
+    backlog.extend(awaited.filter(|slot| is_cut_off && taken.contains(slot)));
     let targets = backlog.iter().copied().filter(|item| item.is_of_target());
     let cause = hit.cause(SPLIT);
     let rows = due(TARGETS..KEYS, cause.window("feeds", Harm::Reread));
