@@ -11,6 +11,7 @@ use super::types::{Action, Copied, CopyName, CopySize};
 use super::wire::{Intent, Message, RecordBatch};
 use crate::dispatch::backlogs::sender_state::{CopyId, CopyOutcome};
 use crate::membership::Node;
+use crate::membership::contact::VIEW_RECOVERY;
 
 /// The longest time for the sync and the renaming that adopt a copy.
 const ADOPTION_PATIENCE: Duration = Duration::from_secs(10);
@@ -30,6 +31,9 @@ const NO_ROOM: &str = "its WAL has no room";
 pub(super) struct Copies {
     by_id: BTreeMap<CopyId, HeldCopy>,
     ended: VecDeque<CopyId>,
+    /// The time from which a copy that was found on the disk may be adopted. The first member that answers after a start
+    /// may be new, too, and know nothing of the copy's owner.
+    found_adoptable_at: Option<Instant>,
     #[cfg(feature = "testing")]
     checks: invariants::Checks,
 }
@@ -173,6 +177,10 @@ impl Copies {
     /// Adopts and deletes the copies for which it is time. `may_adopt` concerns those whose owners are gone.
     pub(super) fn advance(&mut self, context: &mut Context, room: Room, may_adopt: bool) {
         let now = context.now;
+        if may_adopt {
+            self.found_adoptable_at.get_or_insert(now + VIEW_RECOVERY);
+        }
+        let has_met_all = self.found_adoptable_at.is_some_and(|at| now >= at);
         for id in self.by_id.keys().copied().collect::<Vec<CopyId>>() {
             let lacks_room = !room.is_writable || !self.fits(room, 0, KEEP_PERCENT);
             let Some(copy) = self.by_id.get_mut(&id) else {
@@ -180,6 +188,7 @@ impl Copies {
             };
             let is_cancelled = context.backlogs.outcome(id) == Some(CopyOutcome::Cancelled);
             let is_orphan = copy.is_orphan(context);
+            let may_adopt = may_adopt && (has_met_all || copy.owner.is_some());
             match copy.work {
                 Work::Adopting { since } if now >= since + ADOPTION_PATIENCE => {
                     context.backlogs.publish(now, id, CopyOutcome::Cancelled);
