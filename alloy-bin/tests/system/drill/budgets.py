@@ -460,8 +460,10 @@ def delays(hit: Hit, timeline: Timeline) -> list[Delay]:
     match hit.kind:
         case "endpoint away" | "answers lost" | "nobody can work":
             return [Delay(ALL_TARGETS, hit.begin, hit.end + TAKEOVER_S)]
-        case "killed" | "stalled" | "cut off":
+        case "killed" | "stalled":
             return [takeover(hit, timeline)]
+        case "cut off":
+            return [takeover(hit, timeline), retransmission(hit, timeline)]
         case "split":
             # When the sides meet, fresh samples wait until Prometheus has refused those that both have scraped.
             meeting = Delay(timeline.scraped_by(hit), hit.end, hit.end + TAKEOVER_S)
@@ -473,6 +475,17 @@ def delays(hit: Hit, timeline: Timeline) -> list[Delay]:
         case "targets unlisted":
             return [Delay(hit.targets, hit.begin, taken_over(hit, timeline))]
     return []
+
+
+def retransmission(hit: Hit, timeline: Timeline) -> Delay:
+    """The targets of a member that is back wait until TCP repeats its running requests. That takes at most as long as the fault."""
+    until = hit.end
+    for write in timeline.evidence.writes:
+        is_old = bool(write.samples) and all(sample.at < hit.end for sample in write.samples)
+        if is_old and write.member in hit.members and write.at <= 2 * hit.end - hit.begin:
+            until = max(until, write.at)
+    waiting = dataclasses.replace(hit, begin=hit.end, end=until - INTERVAL_S)
+    return Delay(timeline.scraped_by(waiting), hit.end, until)
 
 
 def takeover(hit: Hit, timeline: Timeline) -> Delay:
