@@ -30,6 +30,8 @@ const GROWTH: f64 = 2.0;
 const MARGIN: f64 = 1.25;
 /// The number of requests over which the round trip is averaged. With 8, its lowest value is only half of the mean.
 const AVERAGED: u32 = 32;
+/// The number of answers over which an overtaking fades. It has to outlast the slow answers of its own burst.
+const OVERTAKING_KEPT: f64 = 128.0;
 /// Arrivals are counted over one to two of these windows.
 const WINDOW_MS: u64 = 30_000;
 
@@ -169,7 +171,7 @@ impl RequestLimit {
         let taken = (state.taken_total - begun.taken_total) as f64;
         let carried = taken * state.unloaded.div_duration_f64(elapsed).min(1.0);
         state.note_carried(carried);
-        state.overtaken *= 1.0 - 1.0 / f64::from(AVERAGED);
+        state.overtaken *= 1.0 - 1.0 / OVERTAKING_KEPT;
         if taken < begun.under_way as f64 && elapsed <= state.round_trip / 2 {
             state.overtaken = state.overtaken.max(begun.under_way as f64);
         }

@@ -308,6 +308,21 @@ async fn a_burst_is_sent_at_once_if_answers_vary_but_not_if_they_also_queue() {
             let far = run_in_bursts(Status::Unavailable, 1, (10.0, 150), 0, store).await;
             assert!(far.latest < Duration::from_millis(1500), "{seed}: {far:?}");
         }
+        let mut random = Random::new(seed);
+        let store = move |_| (random.millis(150..900), true);
+        let far = run_in_bursts(Status::Unavailable, 1, (4.0, 40), 0, store).await;
+        assert!(far.latest < Duration::from_millis(1500), "{seed}: {far:?}");
+        // The store begins to queue, and at the end refuses what would wait for long.
+        let (mut queue, mut random) = (serial(20), Random::new(seed));
+        let store = move |now| match now < RUN / 3 {
+            true => (random.millis(10..290), true),
+            false => {
+                let (time, _) = queue(now);
+                (time, now < RUN * 2 / 3 || time < 4 * FAR)
+            }
+        };
+        let changed = run_in_bursts(Status::Unavailable, 1, (10.0, 150), 0, store).await;
+        assert_eq!(changed.failed, 0, "{seed}: {changed:?}");
         let (mut queue, mut random) = (serial(20), Random::new(seed));
         let store = move |now| (queue(now).0 + random.millis(0..100), true);
         let slow = run_in_bursts(Status::Unavailable, 1, (10.0, 150), 0, store).await;
