@@ -311,7 +311,7 @@ fn while_copied(path: &Path) -> PathBuf {
     path.with_added_extension("tmp")
 }
 
-pub(super) fn unix_ns(time: SystemTime) -> i64 {
+fn unix_ns(time: SystemTime) -> i64 {
     let since = time.duration_since(SystemTime::UNIX_EPOCH);
     i64::try_from(since.unwrap_or_default().as_nanos()).unwrap_or(i64::MAX)
 }

@@ -6,13 +6,12 @@ use std::sync::atomic::Ordering::Relaxed;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::copies::unix_ns;
 use super::{Begin, Open, State, Tail};
-use crate::content::{Content, Opened};
+use crate::content::Content;
 use crate::disk::Seen;
 use crate::follower::{Chunk, Ending, Growth};
 use crate::put_off::{Asking, PutOff, finished_in_full_block};
-use crate::{Position, Preceding, not_text};
+use crate::{Preceding, not_text};
 
 /// The number of bytes before the position that are read. The lines of one second are rarely
 /// longer.
@@ -150,7 +149,7 @@ impl Tail {
             open.head = open.content.read_head()?;
         }
         // IMPORTANT: the search follows the read of the head, so that it finds every copy of earlier bytes.
-        if is_changed && (self.return_to_skipped_files()? || self.go_to_unseen_copy(seen)?) {
+        if is_changed && self.return_to_skipped_files()? {
             return Ok(None);
         }
         let Some(open) = self.state.open_mut() else {
@@ -209,40 +208,6 @@ impl Tail {
         self.claims.leave(own);
         self.state = State::Closed(Begin::At(last));
         self.pending.waiting.clear();
-        Ok(true)
-    }
-
-    /// Leaves a first file that is empty again, and was empty at each look, if it has got a copy since the last one.
-    fn go_to_unseen_copy(&mut self, seen: Seen) -> io::Result<bool> {
-        let Some(open) = self.state.open().filter(|_| self.slot().is_none()) else {
-            return Ok(false);
-        };
-        let is_first = open.previous_end().is_none() && seen.size == 0;
-        let Some(earlier) = open.compared.filter(|one| is_first && one.size == 0) else {
-            return Ok(false);
-        };
-        // A search finds the files that were written after the time of a position.
-        let own = open.follower.position();
-        let emptied_ns = unix_ns(earlier.modified).min(alloy_system::now_ns());
-        let position = Position {
-            last_ns: own.last_ns.max(emptied_ns),
-            ..own
-        };
-        self.pending.truncated = Some(position);
-        let located = self.locate(&position);
-        self.pending.truncated = None;
-        // A program may still write to a file that was rotated before.
-        let is_copy = |file: &Opened| {
-            let created = file.content.created();
-            file.seen.size > 0 && created.is_some_and(|time| time >= earlier.modified)
-        };
-        if !located?.newer.iter().any(is_copy) {
-            return Ok(false);
-        }
-        self.claims.leave(own);
-        self.pending.waiting.clear();
-        self.pending.truncated = Some(position);
-        self.state = State::Closed(Begin::At(position));
         Ok(true)
     }
 

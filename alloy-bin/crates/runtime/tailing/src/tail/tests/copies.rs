@@ -49,26 +49,6 @@ fn what_was_written_between_two_truncations_is_read_in_the_copy() {
 }
 
 #[test]
-fn the_first_lines_of_a_file_that_was_always_seen_empty_are_read_in_its_copy() {
-    for is_copied in [true, false] {
-        let mut world = World::new(Begin::Beginning);
-        world.append("app.log.2", "old\n");
-        std::thread::sleep(Duration::from_millis(20));
-        world.append("app.log", "");
-        assert_eq!(world.lines_now(), [""; 0]);
-        std::thread::sleep(Duration::from_millis(20));
-        // Otherwise a program only writes to the file that was rotated before the first look.
-        let rotated = if is_copied { "app.log.1" } else { "app.log.2" };
-        world.append(rotated, "1\n");
-        fs::write(world.path("app.log"), "").unwrap();
-        let mut lines = world.lines_now();
-        world.append("app.log", "2\n");
-        lines.extend(world.lines());
-        assert_eq!(lines.concat(), if is_copied { "12" } else { "2" });
-    }
-}
-
-#[test]
 fn a_file_that_is_truncated_while_it_waits_in_line_is_read_in_its_copy() {
     let mut world = World::with("1\n");
     assert_eq!(world.lines(), ["1"]);
