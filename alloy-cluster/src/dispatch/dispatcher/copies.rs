@@ -11,7 +11,7 @@ use super::types::{Action, Copied, CopyName, CopySize};
 use super::wire::{Intent, Message, RecordBatch};
 use crate::dispatch::backlogs::sender_state::{CopyId, CopyOutcome};
 use crate::membership::Node;
-use crate::membership::contact::VIEW_RECOVERY;
+use crate::timeouts::TICK;
 
 /// The longest time for the sync and the renaming that adopt a copy.
 const ADOPTION_PATIENCE: Duration = Duration::from_secs(10);
@@ -32,7 +32,7 @@ pub(super) struct Copies {
     by_id: BTreeMap<CopyId, HeldCopy>,
     ended: VecDeque<CopyId>,
     /// The time from which a copy that was found on the disk may be adopted. The first member that answers after a start
-    /// may be new, too, and know nothing of the copy's owner.
+    /// may be new, too, and know nothing of the copy's owner. All are asked at once, so the other answers follow closely.
     found_adoptable_at: Option<Instant>,
     #[cfg(feature = "testing")]
     checks: invariants::Checks,
@@ -178,7 +178,7 @@ impl Copies {
     pub(super) fn advance(&mut self, context: &mut Context, room: Room, may_adopt: bool) {
         let now = context.now;
         if may_adopt {
-            self.found_adoptable_at.get_or_insert(now + VIEW_RECOVERY);
+            self.found_adoptable_at.get_or_insert(now + TICK);
         }
         let has_met_all = self.found_adoptable_at.is_some_and(|at| now >= at);
         for id in self.by_id.keys().copied().collect::<Vec<CopyId>>() {
