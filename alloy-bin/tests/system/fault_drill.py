@@ -13,7 +13,7 @@ timing within the agents.
   --judge FOLDER        judges the saved evidence of one run again, without agents. It is a pickle, so use only your own
   --older PROGRAM       every second member is this agent. Only lost lines count then, because the other promises need all members
   --minutes 45          three members, also with sums for two tenants, get the faults of this seed and the following ones for that
-                        time, at most 50 minutes. One never restarts. Its memory, open files, threads and disk use have to end where
+                        time. One never restarts. Its memory, open files, threads and disk use have to end where
                         they began, and no line may be lost
 
 The checker finds lost, doubled and reordered items, missing and false staleness markers, wrong reports of losses, and
@@ -65,13 +65,8 @@ PASSED = "OK: all faults have stayed within their budgets."
 def test() -> None:
     seed = OPTIONS.seed or str(random.randrange(1_000_000))
     plan = schedule.draw(int(seed)) if seed.isdigit() else schedule.listed()[seed]
-    minutes = float(OPTIONS.minutes or 0)
-    if minutes:
-        # The queries for the evidence cover an hour.
-        if minutes > 50:
-            fail("--minutes may be at most 50")
+    if OPTIONS.minutes:
         plan = schedule.Schedule(day.FOUNDERS, [])
-        signal.alarm(int(60 * minutes) + 1200)
     print(
         f"seed {seed}: {', '.join(plan.founders)} form the cluster",
         *plan.faults,
@@ -83,12 +78,11 @@ def test() -> None:
         os.nice(-15)
     world = set_up(plan)
     faults = Faults(world)
+    if OPTIONS.minutes:
+        return test_day(world, faults, int(seed), float(OPTIONS.minutes))
     try:
-        if minutes:
-            reasons = day.run_day(world, faults, int(seed), minutes)
-        else:
-            faults.run(plan.faults)
-            time.sleep(AFTERMATH_S)
+        faults.run(plan.faults)
+        time.sleep(AFTERMATH_S)
         world.is_over, world.evidence.end = True, time.time()
         evidence = wait_for_delivery(world)
         (LOGS / EVIDENCE).write_bytes(pickle.dumps(evidence))
@@ -96,10 +90,18 @@ def test() -> None:
         (LOGS / "requests.log").write_text("".join(world.notes))
         if OPTIONS.keep:
             shutil.copytree(LOGS, pathlib.Path(OPTIONS.keep, f"{seed}-{time.strftime('%H%M%S')}"))
-    reasons = reasons + day.lost_lines(evidence) if minutes else judge(evidence)
+    reasons = judge(evidence)
     faults.check_processes()
     if reasons:
         fail(f"seed {seed}: {', '.join(reasons)}")
+
+
+def test_day(world: World, faults: Faults, seed: int, minutes: float) -> None:
+    signal.alarm(int(60 * minutes) + 1200)
+    reasons = day.run_day(world, faults, seed, minutes)
+    faults.check_processes()
+    if reasons:
+        fail(", ".join(reasons))
 
 
 def set_up(plan: schedule.Schedule) -> World:

@@ -6,12 +6,7 @@ import pathlib
 import re
 import time
 
-from lib import fail
-
 from . import schedule
-from .checker import Checker
-from .differences import Harm
-from .evidence import Evidence
 from .faults import Faults
 from .members import Member
 from .schedule import FOR_GOOD, OF_PROCESSES, Fault
@@ -83,7 +78,7 @@ def faults_of(seed: int) -> list[Fault]:
 
 
 def run_day(world: World, faults: Faults, first_seed: int, minutes: float) -> list[str]:
-    """Makes faults for this time. Returns the resources that the survivor has not given back."""
+    """Makes faults for this time. Returns the reasons why the day fails. The checker would need too long for its evidence."""
     survivor = faults.members[SURVIVOR]
     time.sleep(WARM_UP_S)
     first = Usage.least(survivor)
@@ -100,16 +95,11 @@ def run_day(world: World, faults: Faults, first_seed: int, minutes: float) -> li
     time.sleep(CALM_S)
     last = Usage.least(survivor)
     print(f"at the end: {last}", flush=True)
+    reasons = [f"{name} has grown" for name in last.growth_since(first)]
     if world.tenants != set(TENANTS):
-        fail(f"the sums have arrived for the tenants {world.tenants}")
-    return [f"{name} has grown" for name in last.growth_since(first)]
-
-
-def lost_lines(evidence: Evidence) -> list[str]:
-    """Prints the differences that no budget covers. Only lost lines count, because the budgets are for schedules of one seed."""
-    charges = Checker(evidence).check(evidence)
-    harms = [charge.difference.harm for charge in charges if not charge.budget]
-    for harm in dict.fromkeys(harms):
-        print(f"without a budget: {harms.count(harm)} x {harm}")
-    print(f"total: {len(evidence.answers)} x scrape, {len(evidence.lines)} x line")
-    return [str(Harm.LINE_LOST)] if Harm.LINE_LOST in harms else []
+        reasons.append(f"the sums have arrived for the tenants {world.tenants}")
+    with world.lock:
+        due = {line for line, at in world.evidence.lines.items() if at < time.time() - 20}
+        lost = due - world.evidence.stored_lines.keys()
+    print(f"{len(lost)} of {len(due)} lines are lost")
+    return [*reasons, "lines are lost"] if lost else reasons

@@ -298,8 +298,9 @@ class World:
         self.evidence.samples = {
             int(value): at for series in self.series("answer").values() for at, value in series
         }
-        ups = self.series('up{target!=""}')
-        self.evidence.ups = {int(dict(labels)["target"]): series for labels, series in ups.items()}
+        self.evidence.ups = {
+            int(dict(labels)["target"]): series for labels, series in self.series("up").items()
+        }
         self.evidence.totals = list(self.series("orders_total").values())
         self.evidence.calls = {}
         for labels, series in self.series("traces_span_metrics_calls_total").items():
