@@ -299,7 +299,7 @@ async fn a_burst_is_sent_at_once_if_answers_vary_but_not_if_they_also_queue() {
     let times: [fn(&mut Random) -> Duration; 3] = [
         |random| random.millis(50..250),
         |random| random.millis(10..290),
-        |random| Duration::from_millis(40 + 220 * random.below(2) as u64),
+        |random| Duration::from_millis(40 + 220 * random.below(2)),
     ];
     for seed in 0..6 {
         for time in times {
