@@ -78,7 +78,7 @@ impl Exceptions {
         let Some(oldest) = shared.map(|item| item.due()).min() else {
             return;
         };
-        let until = (noticed + 2000 + 2 * (at - oldest)).min(return_of_all(hit, run));
+        let until = (noticed + 2000 + 2 * at.saturating_sub(oldest)).min(return_of_all(hit, run));
         self.add(backlog.iter().map(|item| item.key), at..=until);
     }
 }
