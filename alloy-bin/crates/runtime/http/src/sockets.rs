@@ -13,7 +13,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use bytes::Bytes;
-use foldhash::fast::RandomState;
 use http::uri::{Authority, PathAndQuery};
 use http::{HeaderValue, Request, Response, Uri, header};
 use http_body_util::Full;
@@ -42,10 +41,9 @@ pub(super) struct Sockets(Arc<Mutex<Waiting>>);
 
 #[derive(Default)]
 struct Waiting {
-    /// An address is hashed byte by byte, twice for each scrape, so the hasher has to be fast.
-    sockets: HashMap<Authority, Vec<Socket>, RandomState>,
+    sockets: HashMap<Authority, Vec<Socket>>,
     /// The servers whose connections are in hyper's pool, each with the time of its last request.
-    pooled: HashMap<Authority, Instant, RandomState>,
+    pooled: HashMap<Authority, Instant>,
     /// True if the sockets have TLS. They are always kept, because a handshake costs more than many requests.
     is_secure: bool,
     /// True while a task closes unused sockets.
