@@ -22,6 +22,11 @@ const CATCH_UP: Duration = Duration::from_secs(20);
 /// The age up to which waiting requests are a burst, such as one large scrape. They go as fast as the endpoint takes them
 /// without a queue.
 const BURST_AGE_MAX: Duration = Duration::from_secs(2);
+/// The same age at a far endpoint, in round trips. The first burst needs about ten of them, and their average can begin
+/// far too low.
+const BURST_ROUND_TRIPS: u32 = 60;
+/// The number of requests that the endpoint takes one by one before a burst gets a second one.
+const TAKEN_ALONE: u64 = 3;
 /// The multiple of the taken requests that may be under way. It is the growth in each round trip, and bounds the delay
 /// that the requests cause.
 const GROWTH: f64 = 2.0;
@@ -51,7 +56,8 @@ struct State {
     extra: usize,
     /// The requests that are sent, and have no answer yet.
     under_way: usize,
-    /// The numbers of extra requests that were begun, and of full requests that were taken.
+    /// The numbers of requests and of extra requests that were begun, and of full requests that were taken.
+    begun_total: u64,
     extra_total: u64,
     taken_total: u64,
     /// The moving average of the time for a full request. It is zero before the first one.
@@ -61,7 +67,7 @@ struct State {
     shortest: Duration,
     /// The moving average of the requests that the endpoint takes in the unloaded round trip.
     carried: f64,
-    /// The most requests that were under way when one began that then overtook others quickly. The number fades.
+    /// The most requests that one has overtaken, with itself. The number fades.
     overtaken: f64,
     rate_limit: RateLimit,
 }
@@ -86,11 +92,10 @@ pub(super) struct Place {
 /// The state at the beginning of a request.
 pub(super) struct Begun {
     at: Instant,
+    begun_total: u64,
     taken_total: u64,
     /// The number of extra requests that have ended.
     extra_ended: u64,
-    /// The number of requests that are under way, with this one.
-    under_way: usize,
     _place: Place,
 }
 
@@ -116,7 +121,7 @@ impl RequestLimit {
         let to_catch_up = HEADROOM_AT_SHORTEST + lag.div_duration_f64(CATCH_UP);
         let needed = to_keep_up.max(to_catch_up * state.arriving(state.shortest));
         let mut limit = needed.ceil().min((GROWTH * state.carried).round());
-        if lag < BURST_AGE_MAX {
+        if lag < BURST_AGE_MAX.max(state.round_trip * BURST_ROUND_TRIPS) {
             limit = limit.max((GROWTH * state.taken_without_queue()).round());
         }
         state.running()
@@ -139,9 +144,10 @@ impl RequestLimit {
 
     pub(super) fn begin(self: &Arc<Self>) -> Begun {
         let place = self.place(|state| &mut state.under_way);
-        let state = lock(&self.state);
+        let mut state = lock(&self.state);
+        state.begun_total += 1;
         Begun {
-            under_way: state.under_way,
+            begun_total: state.begun_total,
             _place: place,
             at: Instant::now(),
             taken_total: state.taken_total,
@@ -171,10 +177,7 @@ impl RequestLimit {
         let taken = (state.taken_total - begun.taken_total) as f64;
         let carried = taken * state.unloaded.div_duration_f64(elapsed).min(1.0);
         state.note_carried(carried);
-        state.overtaken *= 1.0 - 1.0 / OVERTAKING_KEPT;
-        if taken < begun.under_way as f64 && elapsed <= state.round_trip / 2 {
-            state.overtaken = state.overtaken.max(begun.under_way as f64);
-        }
+        state.note_order(begun, elapsed);
     }
 
     /// Notes that a request has failed, which has carried nothing.
@@ -220,12 +223,24 @@ impl State {
             && self.carried < MARGIN * self.arriving(self.unloaded)
     }
 
-    /// Returns the number of requests that the endpoint is known to take side by side. A queue makes all answers slower
-    /// and keeps their order. If the answers only vary, their average says little, but fast ones overtake the others.
+    /// Returns the number of requests that the endpoint is known to take side by side. A queue makes all answers slower,
+    /// and a request cannot overtake those that wait in it. If the answers only vary, their average says little, but their order does.
     fn taken_without_queue(&self) -> f64 {
         let is_as_fast = self.round_trip <= self.shortest.mul_f64(GROWTH);
         let carried = if is_as_fast { self.carried } else { 0.0 };
         carried.max(self.overtaken)
+    }
+
+    /// Notes how many earlier requests a taken one has overtaken. A late answer counts for less, because a crowded endpoint
+    /// answers in any order too.
+    fn note_order(&mut self, begun: &Begun, elapsed: Duration) {
+        self.overtaken *= 1.0 - 1.0 / OVERTAKING_KEPT;
+        if self.taken_total >= TAKEN_ALONE {
+            let begun_later = self.begun_total - begun.begun_total;
+            let overtaken = self.under_way as f64 - begun_later as f64;
+            let weight = (GROWTH * self.unloaded.div_duration_f64(elapsed)).min(1.0);
+            self.overtaken = self.overtaken.max(overtaken * weight).max(1.0);
+        }
     }
 
     fn note_failure(&mut self) {

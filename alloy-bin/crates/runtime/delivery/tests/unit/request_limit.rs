@@ -26,6 +26,8 @@ struct Store {
     burst: usize,
     /// The highest age of a request that was taken in the second half of the run.
     latest: Mutex<Duration>,
+    /// The time in which the first burst was taken.
+    first_burst: Mutex<Duration>,
 }
 
 /// The answer to a request that is not taken.
@@ -40,6 +42,7 @@ struct Outcome {
     /// The age of the oldest record at the end, in seconds.
     lag_s: u64,
     latest: Duration,
+    first_burst: Duration,
     most_at_a_time: usize,
     failed: usize,
     taken: usize,
@@ -82,12 +85,14 @@ async fn run_in_bursts(
         status,
         burst,
         latest: Mutex::default(),
+        first_burst: Mutex::default(),
     });
     let backlog = Duration::from_secs(backlog_s);
     let lanes = JoinSet::from_iter((0..senders).map(|_| lane(store.clone(), rate, backlog)));
     Outcome {
         lag_s: lanes.join_all().await.into_iter().max().unwrap().as_secs(),
         latest: *lock(&store.latest),
+        first_burst: *lock(&store.first_burst),
         most_at_a_time: store.most.load(Relaxed),
         failed: store.failed.load(Relaxed),
         taken: store.taken.load(Relaxed),
@@ -132,6 +137,9 @@ async fn lane(store: Arc<Store>, rate: f64, backlog: Duration) -> Duration {
         if store.began.elapsed() > RUN / 2 {
             let mut latest = lock(&store.latest);
             *latest = lag(taken).max(*latest);
+        }
+        if taken < store.burst {
+            *lock(&store.first_burst) = store.began.elapsed();
         }
         taken += usize::from(is_taken);
         is_well = is_taken && (is_well || was_alone);
@@ -328,6 +336,31 @@ async fn a_burst_is_sent_at_once_if_answers_vary_but_not_if_they_also_queue() {
         let slow = run_in_bursts(Status::Unavailable, 1, (10.0, 150), 0, store).await;
         assert!(slow.most_at_a_time <= 10, "{seed}: {slow:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_first_answer_that_is_fast_by_chance_does_not_slow_the_first_burst() {
+    // One by one, the burst would take 21 s.
+    for seed in 0..6 {
+        let mut random = Random::new(seed);
+        let store = move |now| {
+            (
+                if now < 2 * FAR {
+                    FAR
+                } else {
+                    random.millis(150..900)
+                },
+                true,
+            )
+        };
+        let far = run_in_bursts(Status::Unavailable, 1, (4.0, 40), 0, store).await;
+        assert!(far.first_burst < Duration::from_secs(9), "{seed}: {far:?}");
+    }
+    // The opposite is a crowded store whose answers lose their order.
+    let (mut queue, mut random) = (serial(20), Random::new(1));
+    let store = move |now| (queue(now).0 * (50 + random.below(100) as u32) / 100, true);
+    let crowded = run_in_bursts(Status::Unavailable, 1, (10.0, 150), 0, store).await;
+    assert!(crowded.most_at_a_time <= REQUESTS_MAX / 3, "{crowded:?}");
 }
 
 #[tokio::test(start_paused = true)]
