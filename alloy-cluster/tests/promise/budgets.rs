@@ -430,12 +430,31 @@ pub(crate) fn of_partition(hit: &Hit, run: &Run) -> Vec<Budget> {
     let targets = backlog.iter().copied().filter(|item| item.is_of_target());
     let cause = hit.cause(SPLIT);
     let rows = due(TARGETS..KEYS, cause.window("feeds", Harm::Reread));
-    vec![
+    let mut budgets = vec![
         Budget::of_kinds(cause, Harm::Reread, rows.repeat(sides)),
         Budget::of_kinds(cause, Harm::Lost, targets),
         Budget::of_kinds(cause, Harm::Reordered, backlog),
         Budget::of_kinds(cause, Harm::Doubled, sent_from_backlogs(hit, run)),
-    ]
+    ];
+    budgets.extend(of_stalled_side(hit, run));
+    budgets
+}
+
+/// A member that is a side of its own, and stalls before the sides have met, is still alone when it continues. It reads
+/// the rows of the meantime before it hears of the others.
+fn of_stalled_side(hit: &Hit, run: &Run) -> Option<Budget> {
+    let end = hit.fault.end();
+    let stall = run.hits.iter().find(|Hit { fault, .. }| {
+        let is_apart = (hit.fault.at..=end + DETECTION_MS).contains(&fault.at);
+        fault.kind == Kind::Stall && is_apart && end < fault.end()
+    })?;
+    let continues = stall.fault.end();
+    let rows = accepted(run, &stall.processes, continues..=continues + ANSWER_MS);
+    let cause = Cause {
+        end: continues,
+        ..hit.cause(SPLIT)
+    };
+    Some(Budget::of_kinds(cause, Harm::Reread, rows))
 }
 
 /// Returns the records that were stored late while the members were apart, and that an adopted copy may have had.
@@ -453,7 +472,19 @@ fn sent_from_backlogs(hit: &Hit, run: &Run) -> Vec<Item> {
         }
     }
     let adoptions = &run.adoptions[..run.adoptions.partition_point(|one| one.at <= until)];
-    let times = hit.fault.at..=until;
+    // It also waits while its holder alone cannot reach the endpoint.
+    let is_in_time = |step: &Step| {
+        let has_waited = |Hit {
+                              fault, processes, ..
+                          }: &Hit| {
+            fault.kind == Kind::NoEndpoint
+                && fault.at <= until
+                && processes.contains(&step.by)
+                && (fault.end()..=fault.end() + DETECTION_MS).contains(&step.at)
+        };
+        (hit.fault.at..=until).contains(&step.at)
+            || hit.overlaps(run) && run.hits.iter().any(has_waited)
+    };
     let mut items = Vec::new();
     for (item, life) in &run.history.items {
         let is_at_once = |stored: &Step| {
@@ -468,7 +499,7 @@ fn sent_from_backlogs(hit: &Hit, run: &Run) -> Vec<Item> {
             && life
                 .stored
                 .iter()
-                .any(|step| times.contains(&step.at) && !is_at_once(step))
+                .any(|step| is_in_time(step) && !is_at_once(step))
         {
             items.extend(life.accepted.iter().map(|_| *item));
         }

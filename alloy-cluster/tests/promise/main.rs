@@ -10,6 +10,7 @@
 //! | `tables.rs` | another program, with positions and sources that change |
 //! | `seeds.rs`, `suite.rs` | runs seeds and listed schedules, and prints those that fail |
 //! | `listed.rs` | the mark of a schedule that is expected to fail |
+//! | `limits.rs` | planted faults in the schedules that need a limit |
 //! | `record.rs`, `totals.txt` | the totals that the fixed sets may not exceed |
 //! | `history.rs` | the sources and the receiver |
 //! | `ledger.rs` | a sink that stores each row exactly once |
@@ -43,6 +44,7 @@ mod freshness;
 mod history;
 mod jobs;
 mod ledger;
+mod limits;
 mod listed;
 mod member;
 mod observer;

@@ -1,0 +1,44 @@
+//! Each limit that a listed schedule needs excuses nothing without the fault that it rests on, and no item more than once.
+
+use super::SUITE;
+use super::listed::Listed;
+use super::run::Run;
+use super::schedule::Kind;
+
+/// The seed of a listed schedule, and the kind of fault that its limit rests on.
+const LIMITS: [(u64, Kind); 4] = [
+    (910_233, Kind::Split),
+    (913_314, Kind::CutOff),
+    (915_175, Kind::NoEndpoint),
+    (915_277, Kind::Stall),
+];
+
+fn run_of(seed: u64) -> Run {
+    let list = Listed::parse_all(include_str!("schedules.txt"));
+    let listed = list.iter().find(|listed| listed.schedule.seed == seed);
+    SUITE.simulate(&listed.unwrap().schedule)
+}
+
+#[test]
+fn a_limit_needs_its_fault_and_hides_no_further_harm() {
+    for (seed, kind) in LIMITS {
+        let run = run_of(seed);
+        let passes = |run: &Run| SUITE.check(run).violations.is_empty();
+        assert!(passes(&run), "{seed}");
+
+        let mut without_fault = run.clone();
+        without_fault.hits.retain(|hit| hit.fault.kind != kind);
+        assert!(!passes(&without_fault), "{seed} needs no {kind:?}");
+
+        let mut repeated = run.clone();
+        for life in repeated.history.items.values_mut() {
+            if let [_, .., last] = life.stored[..] {
+                life.stored.push(last);
+            }
+        }
+        assert!(
+            repeated == run || !passes(&repeated),
+            "{seed} hides repeats"
+        );
+    }
+}
