@@ -422,12 +422,24 @@ def unlisted(hit: Hit, timeline: Timeline) -> list[Budget]:
     dropped = dataclasses.replace(hit, begin=hit.begin + INTERVAL_S)
     until = taken_over(hit, timeline)
     event = table.OVERLAP if until > dropped.begin + UNLISTED_S else table.UNABLE_OWNER
-    found = [missed(hit.cause(event), dropped, until)]
+    found = [missed(hit.cause(event), dropped, until), *forgotten_series(hit, timeline)]
     for alone in timeline.times_alone(*hit.members):
         if alone.begin < hit.end + INTERVAL_S and hit.begin < alone.end:
             cause = hit.cause(table.LONE_OWNER)
             last = min(alone.end, hit.end + INTERVAL_S)
             found.append(grant(cause, Harm.FALSE_MARKER, 1, alone.begin, last, members=hit.members))
+    return found
+
+
+def forgotten_series(hit: Hit, timeline: Timeline) -> list[Budget]:
+    """The series of a target that waits for its takeover are only in the memory of another member, which a restart loses."""
+    cause, found = hit.cause(table.UNABLE_OWNER), []
+    for target in hit.targets:
+        for pause in timeline.pauses(hit, target):
+            restarts = timeline.during(pause.begin - LAST_S, pause.end, "stopped", "killed")
+            if any(restart.members != hit.members for restart in restarts):
+                only = frozenset({target})
+                found.append(grant(cause, Harm.MARKER_LOST, 1, pause.end, pause.end, targets=only))
     return found
 
 
@@ -473,7 +485,8 @@ def delays(hit: Hit, timeline: Timeline) -> list[Delay]:
         case "full disk":
             return [Delay(hit.targets, at, at + TAKEOVER_S) for at in attempts(hit, timeline)]
         case "targets unlisted":
-            return [Delay(hit.targets, hit.begin, taken_over(hit, timeline))]
+            dropped = frozenset(one for one in hit.targets if timeline.pauses(hit, one))
+            return [Delay(dropped, hit.begin, taken_over(hit, timeline))]
     return []
 
 

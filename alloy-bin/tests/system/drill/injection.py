@@ -9,13 +9,14 @@ from collections.abc import Callable, Iterable, Iterator
 from . import differences
 from .checker import Checker
 from .differences import Difference, Harm
-from .evidence import Answer, Evidence
+from .evidence import Answer, Event, Evidence
+from .hits import Hit
 
 # The part of the injected faults that has to be found.
 FOUND_MIN = 0.95
 # One in so many items is harmed, from a random one on. Even steps make the result vary less than independent choices do.
 STRIDE = 3
-# The delay of a late item: the timeout of one request. Time without an endpoint, or without a member that can work, does not count.
+# The delay of a late item: the timeout of one request. Time without an endpoint, or without a member that can scrape the target, does not count.
 LATE_S = 30
 # The delay in the simulation's test. Here faults overlap, and their delays add up to more, so this result is only printed.
 SLIGHTLY_LATE_S = 15
@@ -101,14 +102,19 @@ class Injector:
                 answer.number: times[answer.number] for answer in answers if answer.number in times
             }
             if stored and late.isdisjoint(stored.values()):
-                much = {number: self.delayed(at) for number, at in stored.items()}
+                much = {number: self.delayed(target, at) for number, at in stored.items()}
                 yield Trial("late", "scrapes", violations(times | much) > before)
                 slightly = {number: at + SLIGHTLY_LATE_S for number, at in stored.items()}
                 yield Trial("slightly late", "scrapes", violations(times | slightly) > before)
 
-    def delayed(self, at: float) -> float:
-        until, counted = at + LATE_S, at
-        for hit in self.checker.timeline.during(at, math.inf, "endpoint away", "nobody can work"):
+    def delayed(self, target: int, at: float) -> float:
+        timeline, until, counted = self.checker.timeline, at + LATE_S, at
+        idle: list[Hit | Event] = [
+            *timeline.during(at, math.inf, "endpoint away", "nobody can work")
+        ]
+        for unlisted in timeline.during(at, math.inf, "targets unlisted"):
+            idle += timeline.pauses(unlisted, target)
+        for hit in sorted(idle, key=lambda one: one.begin):
             if hit.begin < until and hit.end > counted:
                 until += hit.end - max(hit.begin, counted)
                 counted = hit.end
