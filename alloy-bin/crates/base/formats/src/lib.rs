@@ -20,6 +20,7 @@
 //! | `loki_json.rs` | received Loki push request in JSON -> streams |
 //! | `loki_labels.rs` | the labels of a stream in such requests: `{a="b"}` |
 //! | `shared_values.rs` | finds equal values, so that their users share one |
+//! | `spares.rs` | large working memory that threads take turns with |
 //! | `by_hash.rs` | a map whose keys are hashes |
 //! | `hex.rs` | bytes as hexadecimal digits |
 //! | `go_json.rs` | JSON as Go writes it |
@@ -71,6 +72,7 @@ mod series_list;
 mod series_table;
 mod shared_values;
 mod snappy;
+mod spares;
 mod split;
 mod stream_sections;
 pub mod telemetry;
@@ -109,6 +111,8 @@ pub use series_list::{SeriesKey, SeriesList};
 pub use series_table::SeriesTable;
 pub use shared_values::SharedValues;
 pub use snappy::{Splice, SpliceError, compress, decompress, decompressed_len, join};
+#[doc(hidden)]
+pub use spares::Spares;
 pub use split::{Part, split};
 #[doc(hidden)]
 pub use stream_sections::compress_streams;

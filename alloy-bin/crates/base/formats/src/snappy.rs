@@ -6,22 +6,19 @@
 //! decodes to the concatenation. Format:
 //! <https://github.com/google/snappy/blob/main/format_description.txt>.
 
-use std::cell::RefCell;
-
 use bytes::Bytes;
 use snap::raw::Encoder;
 
 use super::protobuf::put_varint;
+use super::spares::Spares;
 
 /// The maximum length of the prefix: a length has at most 32 bits, so it needs at most five bytes.
 const PREFIX_BYTES_MAX: usize = 5;
 
-thread_local! {
-    /// The encoder's table, and a buffer for its worst case, 7/6 of the uncompressed length.
-    /// Without reuse, allocating them would take a quarter of the time to compress a small piece.
-    static SCRATCH: RefCell<(Encoder, Vec<u8>)> = RefCell::new((Encoder::new(), Vec::new()));
-}
-/// The largest buffer that a thread keeps. Pieces of 2,000 series with long labels have about 1
+/// The encoder's table, and a buffer for its worst case, 7/6 of the uncompressed length. The table is too large to be moved.
+/// Without reuse, allocating them would take a quarter of the time to compress a small piece.
+static SCRATCH: Spares<(Box<Encoder>, Vec<u8>)> = Spares::new();
+/// The largest buffer that is kept. Pieces of 2,000 series with long labels have about 1
 /// MiB.
 const SCRATCH_BYTES_MAX: usize = 2 << 20;
 
@@ -31,7 +28,8 @@ const SCRATCH_BYTES_MAX: usize = 2 << 20;
 /// Panics if `plain` has more than 4 GiB, which the format does not support. The limit for batches
 /// is far lower.
 pub fn compress(plain: &[u8]) -> Vec<u8> {
-    SCRATCH.with_borrow_mut(|(encoder, room)| {
+    let new = || (Box::new(Encoder::new()), Vec::new());
+    SCRATCH.with(new, |(encoder, room)| {
         let most = snap::raw::max_compress_len(plain.len());
         if room.len() < most {
             room.resize(most, 0);

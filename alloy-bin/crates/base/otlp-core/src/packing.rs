@@ -17,8 +17,6 @@
 //! one. A joined request consists of one header, the blocks of all pieces, one empty last block,
 //! and a checksum of everything, which is computed from the checksums of the pieces.
 
-use std::cell::RefCell;
-
 use bytes::{BufMut as _, Bytes, BytesMut};
 use flate2::{Compress, Compression as Level, FlushCompress};
 
@@ -26,7 +24,7 @@ use super::{check_otlp, otlp_part};
 use alloy_formats::Part;
 use alloy_formats::telemetry::{OtlpBatch, Signal};
 use alloy_formats::{Compression, unpack};
-use alloy_formats::{Splice, SpliceError, compress};
+use alloy_formats::{Spares, Splice, SpliceError, compress};
 
 /// The compression of pieces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -91,19 +89,18 @@ impl Packing {
     }
 }
 
-thread_local! {
-    /// The level and the compressor of this thread. Its tables have a quarter of a megabyte, which is too much to
-    /// allocate and clear for each message.
-    static DEFLATE: RefCell<Option<(u32, Compress)>> = const { RefCell::new(None) };
-}
+/// Compressors with their levels. The tables of one have a third of a megabyte, which is too much to allocate and clear for
+/// each message.
+static DEFLATE: Spares<(u32, Compress)> = Spares::new();
 
 /// Writes deflate blocks that end on a byte boundary, none of which is marked as the last one.
 fn deflate(message: &[u8], level: u32, out: &mut Vec<u8>) {
-    DEFLATE.with_borrow_mut(|kept| {
-        let (_, deflate) = match kept {
-            Some(kept) if kept.0 == level => kept,
-            _ => kept.insert((level, Compress::new(Level::new(level), false))),
-        };
+    let new = || (level, Compress::new(Level::new(level), false));
+    DEFLATE.with(new, |kept| {
+        if kept.0 != level {
+            *kept = new();
+        }
+        let (_, deflate) = kept;
         deflate.reset();
         loop {
             let rest = &message[deflate.total_in() as usize..];

@@ -1,0 +1,72 @@
+//! [`Spares`]: large working memory that threads take turns with.
+
+use std::num::NonZero;
+use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
+
+/// More values than processors are in use only while threads wait for one.
+static KEPT_MAX: LazyLock<usize> =
+    LazyLock::new(|| std::thread::available_parallelism().map_or(1, NonZero::get));
+
+/// The values that no thread uses now. A value for each thread would cost far more, because the work of a runtime moves
+/// through all of its threads, also the idle ones.
+pub struct Spares<T>(Mutex<Vec<T>>);
+
+impl<T> Spares<T> {
+    /// Creates an empty set.
+    pub const fn new() -> Self {
+        Spares(Mutex::new(Vec::new()))
+    }
+
+    /// Runs `work` with the value that was used last, or with a new one.
+    pub fn with<R>(&self, new: impl FnOnce() -> T, work: impl FnOnce(&mut T) -> R) -> R {
+        let spare = self.values().pop();
+        let mut value = spare.unwrap_or_else(new);
+        let result = work(&mut value);
+        let kept_max = *KEPT_MAX;
+        let mut values = self.values();
+        if values.len() < kept_max {
+            values.push(value);
+        }
+        result
+    }
+
+    fn values(&self) -> MutexGuard<'_, Vec<T>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<T> Default for Spares<T> {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn threads_that_take_turns_use_one_value() {
+        let spares = Spares::new();
+        for _ in 0..3 {
+            std::thread::scope(|scope| _ = scope.spawn(|| spares.with(|| 0, |uses| *uses += 1)));
+        }
+        assert_eq!(*spares.values(), [3]);
+    }
+
+    #[test]
+    fn users_at_the_same_time_get_their_own_values_and_leave_few() {
+        fn nest(spares: &Spares<bool>, depth: usize) {
+            let work = |is_used: &mut bool| {
+                assert!(!std::mem::replace(is_used, true));
+                if depth > 0 {
+                    nest(spares, depth - 1);
+                }
+            };
+            spares.with(|| false, work);
+        }
+        let spares = Spares::new();
+        nest(&spares, *KEPT_MAX + 2);
+        assert_eq!(spares.values().len(), *KEPT_MAX);
+    }
+}
