@@ -8,7 +8,7 @@
 //! | `start.rs`, `driver.rs` | the start of a member from its flags, and the task that drives its handovers |
 //! | `service.rs`, `inspection/`, `placement.rs` | [`Ownership`], which holds the parts below; what users can ask it; the members that can take relayed data |
 //! | `rollout/` | staged rollouts of a configuration |
-//! | `relay.rs`, `backlogs.rs` | data for the member that owns it, and the link of each endpoint's `Dispatcher` |
+//! | `relay.rs`, `seen.rs`, `backlogs.rs` | data for the member that owns it, the requests that were taken, and the link of each endpoint's `Dispatcher` |
 //! | `files/` | shared files and their positions |
 //! | `member/` | this agent as a member, and the shards of its components |
 //! | `intents.rs` | the protocol by which a file moves without lost or repeated lines |
@@ -27,6 +27,7 @@ mod placement;
 mod relay;
 mod released;
 mod rollout;
+mod seen;
 mod service;
 mod start;
 

@@ -15,7 +15,7 @@
 //! the data to another member. So a request has a deadline, and the sender does not give up before it. The deadline is
 //! a time on the recipient's clock, which the sender knows from the answer "expired".
 
-use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
@@ -28,6 +28,7 @@ use tokio::sync::Semaphore;
 use crate::lock::lock;
 use crate::member::local::LocalMember;
 use crate::member::questions::Questions;
+use crate::seen::{Outcome, Request, Seen};
 use alloy_formats::telemetry::random;
 
 /// The suffix of a component's name that forms the channel for such data.
@@ -44,9 +45,6 @@ const REPEAT_INTERVAL: std::ops::Range<Duration> =
 /// The largest number of bytes in requests that a recipient works on at the same time. More are refused, and come
 /// again.
 const WORKING_BYTES_MAX: usize = 128 << 20;
-/// The number of requests whose IDs a recipient remembers. A request is repeated for a few seconds, and each of them
-/// has many spans.
-const REMEMBERED_MAX: usize = 16_384;
 /// The time for which a member without the component is left out.
 const LEFT_OUT: Duration = Duration::from_secs(30);
 /// The time in which a request must reach its recipient. It doubles from the first value to the last while the request
@@ -121,13 +119,6 @@ struct Clock {
 enum Answer {
     Final(Result<Bytes, Undelivered>),
     Expired,
-}
-
-/// The latest requests, with their answers. A request without an answer is being taken.
-#[derive(Default)]
-struct Seen {
-    answers: HashMap<(NodeName, u64), Option<Bytes>>,
-    order: VecDeque<(NodeName, u64)>,
 }
 
 /// Sends the data of one component to the members that own it. Cheap to clone.
@@ -243,11 +234,14 @@ impl Relays {
         else {
             return self.member.send(&to, &channel, encode(UNKNOWN, id, &[]));
         };
-        let request = (to.clone(), id);
-        match lock(&core.seen).answers.get(&request) {
-            Some(Some(answer)) => return self.member.send(&to, &channel, answer.clone()),
+        let request = Request::new(to.as_str(), id);
+        let known = lock(&core.seen).outcome(request);
+        match known {
+            Some(Outcome::Ended(result)) => {
+                return self.member.send(&to, &channel, encode_result(id, &result));
+            }
             // The answer follows when the request is taken.
-            Some(None) => return,
+            Some(Outcome::Running) => return,
             None => {}
         }
         let now_ms = core.clock.after(Duration::ZERO);
@@ -257,7 +251,7 @@ impl Relays {
                 .member
                 .send(&to, &channel, encode(EXPIRED, id, &now_ms.to_le_bytes()));
         }
-        lock(&core.seen).begin(request.clone());
+        lock(&core.seen).begin(request);
         let bytes = content.len();
         let has_room =
             core.working_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes <= WORKING_BYTES_MAX;
@@ -269,14 +263,9 @@ impl Relays {
                 false => Err("too many requests of other members are under way".to_owned()),
             };
             core.working_bytes.fetch_sub(bytes, Ordering::Relaxed);
-            let answer = match result {
-                Ok(reply) => encode(TAKEN, id, &reply),
-                Err(reason) => encode(REFUSED, id, reason.as_bytes()),
-            };
+            let answer = encode_result(id, &result);
             // A refusal is final, too: the sender gives the data to another member, while a copy may be on its way.
-            if let Some(known) = lock(&core.seen).answers.get_mut(&request) {
-                *known = Some(answer.clone());
-            }
+            lock(&core.seen).end(request, result);
             member.send(&to, &channel, answer);
         }));
     }
@@ -287,18 +276,6 @@ impl Clock {
     fn after(&self, time: Duration) -> u64 {
         self.reading_ms
             .saturating_add((self.read_at.elapsed() + time).as_millis() as u64)
-    }
-}
-
-impl Seen {
-    fn begin(&mut self, request: (NodeName, u64)) {
-        if self.order.len() >= REMEMBERED_MAX
-            && let Some(oldest) = self.order.pop_front()
-        {
-            self.answers.remove(&oldest);
-        }
-        self.order.push_back(request.clone());
-        self.answers.insert(request, None);
     }
 }
 
@@ -478,6 +455,13 @@ impl Route {
 
 fn encode(kind: u8, id: u64, content: &[u8]) -> Bytes {
     [&[kind][..], &id.to_le_bytes(), content].concat().into()
+}
+
+fn encode_result(id: u64, result: &Result<Bytes, String>) -> Bytes {
+    match result {
+        Ok(reply) => encode(TAKEN, id, reply),
+        Err(reason) => encode(REFUSED, id, reason.as_bytes()),
+    }
 }
 
 fn encode_request(id: u64, deadline_ms: u64, content: &[u8]) -> Bytes {
