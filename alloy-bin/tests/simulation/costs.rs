@@ -182,9 +182,10 @@ fn of_shared_lines(run: &Run) -> Vec<Budget> {
     budgets
 }
 
-/// Lines are lost only with a volume, and read again only after a power failure.
+/// Lines are lost only with a volume or before the agent has seen any, and read again only after a power failure.
 fn of_local_lines(run: &Run) -> Vec<Budget> {
-    let mut budgets = Vec::new();
+    let cause = Cause::at_any_time("Lines of files: `copytruncate` rotates the first lines");
+    let mut budgets = vec![Budget::new(cause, Harm::Lost, run.truncated_unseen.clone())];
     for hit in &run.hits {
         let last_lines = |event, harm| {
             let cause = hit.cause(event);

@@ -111,6 +111,12 @@ impl World {
             }
             write_at_time(&path, "", self.now);
         }
+        if !choice.is_multiple_of(2) {
+            let truncated = Vec::from_iter(self.files.local.values().copied());
+            truncated
+                .into_iter()
+                .for_each(|next| self.note_truncation(next));
+        }
         self.running().into_iter().for_each(|host| self.step(host));
     }
 

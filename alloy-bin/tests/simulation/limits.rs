@@ -4,13 +4,15 @@ use std::collections::BTreeSet;
 
 use crate::configuration::REFRESH_MS;
 use crate::evidence::Stream;
-use crate::promise::history::{Ms, TARGETS};
+use crate::promise::history::{Item, Ms, TARGETS};
 use crate::promise::run::{Hit, LOOK_MS, SLOW_SENDER_MS, Wait};
 use crate::promise::schedule::{Fault, Kind};
 use crate::world::{Host, World};
 
 /// The time after which a member whose disk hangs counts as stalled.
 pub(crate) const STUCK_MS: Ms = 11_000;
+/// The longest time between two looks of an agent at a file.
+const FILE_POLL_MS: Ms = 1000;
 
 impl World {
     /// Returns the lines of the trace since the last look.
@@ -75,6 +77,22 @@ impl World {
         let keys = BTreeSet::from_iter(owners.flat_map(|hit| hit.keys.range(..TARGETS).copied()));
         for run in self.evidence.runs.values_mut() {
             run.waits.extend(keys.iter().map(|&key| Wait { key, at }));
+        }
+    }
+
+    /// Notes the line that `copytruncate` rotates before the agent has to look at its file again, if that file was empty at
+    /// all earlier looks. `next` is the next line of the file.
+    pub(crate) fn note_truncation(&mut self, next: Item) {
+        let (now, run) = (self.now, self.evidence.run(Stream::LocalLines));
+        let unseen = run
+            .truncated_unseen
+            .iter()
+            .filter(|one| one.key == next.key);
+        let number = unseen.count() as u64;
+        let first = Item { number, ..next };
+        let written = run.history.items.get(&first).map(|life| life.accepted[0]);
+        if written.is_some_and(|step| now <= step.at + FILE_POLL_MS) {
+            run.truncated_unseen.push(first);
         }
     }
 }

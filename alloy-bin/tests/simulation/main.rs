@@ -274,6 +274,13 @@ fn the_limits_excuse_nothing_without_their_facts() {
         |evidence| evidence.run(Stream::Samples).waits.clear(),
         "Samples Missed",
     );
+    check(
+        "seed 1, 3 members, until 16000 ms
+         4987 to 4987 ms: Rotation (1)
+         6987 to 6987 ms: Rotation (1)",
+        |evidence| evidence.run(Stream::LocalLines).truncated_unseen.clear(),
+        "LocalLines Lost",
+    );
 }
 
 #[test]

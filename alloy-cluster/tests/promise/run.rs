@@ -27,6 +27,8 @@ pub(crate) struct Run {
     pub(crate) unanswered: Vec<Item>,
     /// The scrapes whose times the receiver has passed, because another member's clock was ahead. Only agents have them.
     pub(crate) passed_by_clocks: Vec<Item>,
+    /// The first lines of files that `copytruncate` has rotated between two looks. Only agents have them.
+    pub(crate) truncated_unseen: Vec<Item>,
     /// The requests that have reached the endpoint only when TCP sent them again. Only agents have them.
     pub(crate) retransmissions: Vec<Step>,
     /// The broken rules that concern no single item.
