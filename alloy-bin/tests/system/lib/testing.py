@@ -17,6 +17,8 @@ from .programs import FOLDER, OPTIONS, ROOT, Failure, Program, fail, find, varia
 STARTED = time.time()
 # Whatever happens, a test ends after so long. It is no measure of speed.
 LIMIT_S = 900
+# The share of the time in which tasks wait for a processor, above which a failure may be the machine's.
+BUSY_MAX = 0.5
 # The exit code of a test that did not run, as in Automake.
 SKIPPED = 77
 
@@ -87,6 +89,14 @@ def enter_namespaces() -> NoReturn:
     )
 
 
+def waited_for_cpu_s() -> float:
+    """Returns the time since the boot in which some task has waited for a processor. Some kernels do not count it."""
+    try:
+        return int(pathlib.Path("/proc/pressure/cpu").read_text().split()[4].split("=")[1]) / 1e6
+    except OSError:
+        return 0
+
+
 def supervise(test: Callable[[], object], verdict: str) -> int:
     """Runs the test in a folder of its own. Returns the exit code."""
     signal.signal(signal.SIGALRM, lambda *_: fail(f"not done after {LIMIT_S} s"))
@@ -96,6 +106,7 @@ def supervise(test: Callable[[], object], verdict: str) -> int:
     folder.chmod(0o755)
     FOLDER.mkdir(exist_ok=True)
     subprocess.run(["mount", "--bind", folder, FOLDER], check=True)
+    began, waited_s = time.monotonic(), waited_for_cpu_s()
     try:
         test()
     except BaseException as error:
@@ -103,6 +114,12 @@ def supervise(test: Callable[[], object], verdict: str) -> int:
             print(
                 f"\n--- the end of {log.name}\n"
                 + "\n".join(log.read_text(errors="replace").splitlines()[-10:])
+            )
+        busy = (waited_for_cpu_s() - waited_s) / (time.monotonic() - began)
+        if busy > BUSY_MAX:
+            print(
+                f"\nThe machine may be too slow: tasks have waited for a processor {busy:.0%} of the time."
+                " Run the test alone, or with an optimized agent."
             )
         print(f"\nThe logs are in {folder}\nFAILED: {error or 'interrupted'}", flush=True)
         if isinstance(error, Failure | KeyboardInterrupt):
