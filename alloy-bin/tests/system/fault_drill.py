@@ -97,7 +97,7 @@ def test() -> None:
 
 
 def test_day(world: World, faults: Faults, seed: int, minutes: float) -> None:
-    signal.alarm(int(60 * minutes) + 1200)
+    signal.alarm(int(60 * minutes) + day.CALM_S + 900)
     reasons = day.run_day(world, faults, seed, minutes)
     faults.check_processes()
     if reasons:

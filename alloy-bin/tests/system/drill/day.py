@@ -17,8 +17,10 @@ FOUNDERS = schedule.NAMES[:3]
 SURVIVOR = FOUNDERS[0]
 # The time without faults before the first measurement.
 WARM_UP_S = 60
-# The time without faults before the last measurement. Rotated files stay open for five minutes.
-CALM_S = 330
+# The time without faults before the last measurement. Remote write keeps the series of a target that has gone for 15 minutes.
+CALM_S = 930
+# The number of series of span metrics. A load that grows would need more memory.
+SPAN_GROUPS = 6
 
 
 @dataclasses.dataclass(frozen=True)
@@ -79,7 +81,7 @@ def faults_of(seed: int) -> list[Fault]:
 
 def run_day(world: World, faults: Faults, first_seed: int, minutes: float) -> list[str]:
     """Makes faults for this time. Returns the reasons why the day fails. The checker would need too long for its evidence."""
-    survivor = faults.members[SURVIVOR]
+    survivor, world.span_groups = faults.members[SURVIVOR], SPAN_GROUPS
     time.sleep(WARM_UP_S)
     first = Usage.least(survivor)
     print(f"at the beginning: {first}", flush=True)

@@ -8,6 +8,7 @@ import os
 import pickle
 import select
 import socket
+import sys
 import threading
 import time
 from collections.abc import Callable
@@ -57,6 +58,8 @@ class World:
         self.turns = itertools.count()
         # The tenants whose sums Prometheus has taken.
         self.tenants: set[str] = set()
+        # After this many groups of traces, their names repeat.
+        self.span_groups = sys.maxsize
         # The lines of `requests.log`. They are written at the end, so that no answer waits for the disk.
         self.notes: list[str] = []
         # In memory, so that a busy disk delays nothing.
@@ -157,7 +160,7 @@ class World:
                     "spanId": f"{place + 1:016x}",
                     "name": f"{number} {place}",
                     "status": {"code": 2 if place == trace.error else 0},
-                    "attributes": otlp.attributes({"group": str(number // GROUP)}),
+                    "attributes": otlp.attributes({"group": str(number // GROUP % self.span_groups)}),
                 },
             )
             time.sleep(0.5)
