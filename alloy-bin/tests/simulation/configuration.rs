@@ -125,7 +125,11 @@ impl Configuration {
     /// Remote write has its defaults. The other endpoints retry sooner, or their data would be up to 30 s late after an outage.
     pub(crate) fn text(&self) -> String {
         let parts = [self.scraping(), self.remote_write(), self.other_pipelines()];
-        parts.concat().replace("; ", "\n")
+        let logging = match std::env::var_os("PROMISE_DEBUG") {
+            Some(_) => "\nlogging { level = \"debug\" }\n",
+            None => "",
+        };
+        parts.concat().replace("; ", "\n") + logging
     }
 
     fn scraping(&self) -> String {

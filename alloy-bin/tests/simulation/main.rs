@@ -33,7 +33,7 @@
 //! all slots lie in two ticks.
 //!
 //! A seed takes 20 to 60 CPU seconds with the unoptimized agent, and an ordinary day about 6. `ALLOY_TEST_AGENT` names an
-//! optimized agent, which takes about half of that.
+//! optimized agent, which takes about half of that. With `PROMISE_DEBUG=1`, the trace has the agents' debug messages, too.
 #![cfg(all(target_os = "linux", target_env = "gnu"))]
 #![allow(clippy::unwrap_used)]
 
