@@ -191,6 +191,14 @@ pub(crate) fn configuration_of(member: &Member) -> &[u8] {
     fields.next().unwrap_or_default()
 }
 
+/// Returns true if a member runs no components, because it has no accepted version and may not try its own.
+pub(crate) fn is_held_back(member: &Member) -> bool {
+    let has_no_version = |status: Status| {
+        status.accepted.is_none() && matches!(status.stage, Stage::Waiting | Stage::Refused)
+    };
+    member.phase == Phase::Joining && Status::of(member).is_some_and(has_no_version)
+}
+
 /// Returns the members that take part in a rollout. A member that leaves will finish no trial, and may belong to an
 /// installation that has ended.
 pub(crate) fn statuses(view: &View) -> Vec<(String, Status)> {

@@ -18,6 +18,7 @@ use super::saved_states::{Record, SavedStates};
 use super::{LOOKUPS, OwnPositions, Targets, lock};
 use crate::member::local::LocalMember;
 use crate::member::shard::{Shard, Turn};
+use crate::rollout::announcement::is_held_back;
 use alloy_cluster::timeouts::{DISK_TIMEOUT, SAVE_INTERVAL};
 use alloy_system::internal::storage_watch::checked_in;
 use alloy_system::{finished, join, storage};
@@ -175,7 +176,7 @@ impl Task {
         let others = view
             .members()
             .iter()
-            .filter(|member| member.node.name != *self.local.name());
+            .filter(|member| member.node.name != *self.local.name() && !is_held_back(member));
         let keeper = self.shard.keeper();
         // The version of a joining member may not be known yet.
         let others = others.filter(|other| {
