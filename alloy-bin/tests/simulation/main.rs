@@ -275,7 +275,7 @@ fn the_limits_excuse_nothing_without_their_facts() {
         "Samples Missed",
     );
     check(
-        "seed 1, 3 members, until 16000 ms
+        "seed 1, 3 members, until 26000 ms
          4987 to 4987 ms: Rotation (1)
          6987 to 6987 ms: Rotation (1)",
         |evidence| evidence.run(Stream::LocalLines).truncated_unseen.clear(),
