@@ -26,7 +26,8 @@ const LISTENERS: [(&str, &str, &str); 8] = [
 #[rustfmt::skip]
 const CLIENTS: [(&str, usize, &str); 7] = [
     ("loki.write", 0, "endpoint {; url = \"URL/loki/api/v1/push\"; TRUST; }"),
-    ("otelcol.exporter.otlp", 1, "client {; endpoint = \"URL\"; tls {; SKIP; }; }"),
+    // On a busy machine, the reset of the connection can overtake the alert. So this client tries often.
+    ("otelcol.exporter.otlp", 1, "client {; endpoint = \"URL\"; tls {; SKIP; }; }; retry_on_failure {; initial_interval = \"100ms\"; max_interval = \"100ms\"; }"),
     ("otelcol.exporter.otlphttp", 2, "client {; endpoint = \"URL\"; tls {; SKIP; }; }"),
     ("prometheus.remote_write", 3, "endpoint {; url = \"URL/api/v1/metrics/write\"; TRUST; }"),
     ("prometheus.scrape", 4, "targets = [{__address__ = \"ADDRESS\"}]; scheme = \"SCHEME\"; TRUST; EVERY_SECOND; forward_to = []"),

@@ -14,7 +14,7 @@ use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use rustls::ServerConfig;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -27,7 +27,7 @@ use super::front::{Front, authenticate};
 use super::other_sites::PlainAddress;
 use super::probes::log_aside;
 use super::sockets::listen_tcp;
-use super::tls_faults::{refuse, refuse_tls, report_handshake, report_plain_client};
+use super::tls_faults::{refuse_tls, report_handshake, report_plain_client};
 use alloy_system::internal::BoxFuture;
 use alloy_system::{inherit, spawn_blocking};
 
@@ -215,7 +215,7 @@ impl Listener {
 }
 
 async fn handle(
-    stream: TcpStream,
+    mut stream: TcpStream,
     router: Router,
     tls: Option<Arc<ServerConfig>>,
     divert: Option<Divert>,
@@ -237,7 +237,13 @@ async fn handle(
             // with byte 22.
             (_, Some(_)) if head[0].is_ascii_uppercase() => {
                 report_plain_client();
-                return refuse(stream, PLAIN_TO_TLS).await;
+                // Closing with unread bytes would reset the connection before the client has read the response.
+                let refuse = async {
+                    let _ = stream.read(&mut [0; 4096]).await?;
+                    stream.write_all(PLAIN_TO_TLS).await
+                };
+                let _ = timeout(HEAD_TIMEOUT, refuse).await;
+                return;
             }
             _ => {}
         }
@@ -259,16 +265,11 @@ pub async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
     stream: S,
     tls: Arc<ServerConfig>,
 ) -> Option<TlsStream<S>> {
-    let accepting = TlsAcceptor::from(tls).accept(stream).into_fallible();
-    match timeout(HEAD_TIMEOUT, accepting).await.ok()? {
-        Ok(stream) => Some(stream),
-        // The cause is the client's version, certificate or timeout. An alert has told the client.
-        Err((error, stream)) => {
-            report_handshake(&error);
-            refuse(stream, &[]).await;
-            None
-        }
-    }
+    let accepted = timeout(HEAD_TIMEOUT, TlsAcceptor::from(tls).accept(stream))
+        .await
+        .ok()?;
+    // The cause is the client's version, certificate or timeout. The client was informed by an alert.
+    accepted.inspect_err(report_handshake).ok()
 }
 
 /// Wraps a connection so that writing fails if the client reads nothing for this time.

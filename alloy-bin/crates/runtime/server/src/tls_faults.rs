@@ -3,7 +3,6 @@
 use std::io;
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -29,8 +28,6 @@ const TLS_CLIENT: Fault = Fault::error(
 
 /// The longest wait for the first bytes. A client with TLS sends them at once; other clients may be silent for long.
 const HELLO_PATIENCE: Duration = Duration::from_millis(250);
-/// The longest wait for a refused client to close its connection.
-const CLOSE_PATIENCE: Duration = Duration::from_secs(2);
 /// The answer to a client with TLS. It is no record of TLS, so the client can tell the cause, too.
 const NO_TLS_HERE: &[u8] =
     b"HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\n\r\nThis port expects plain text, not TLS.\n";
@@ -61,19 +58,11 @@ pub async fn refuse_tls(stream: TcpStream) -> Option<TcpStream> {
         .peer_addr()
         .map(|address| address.ip().to_canonical().to_string());
     report_client(TLS_CLIENT, client.unwrap_or_default());
-    refuse(stream, NO_TLS_HERE).await;
+    // Closing with unread bytes would reset the connection before the client has read the answer.
+    let _ = stream.try_read(&mut [0; 16 << 10]);
+    let _ = timeout(HELLO_PATIENCE, stream.writable()).await;
+    let _ = stream.try_write(NO_TLS_HERE);
     None
-}
-
-/// Sends a last answer, and discards what the client still sends. Closing with unread bytes would reset the connection before
-/// the client has read the answer.
-pub(super) async fn refuse(mut stream: impl AsyncRead + AsyncWrite + Unpin, answer: &[u8]) {
-    let refusing = async {
-        stream.write_all(answer).await?;
-        stream.shutdown().await?;
-        tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
-    };
-    let _ = timeout(CLOSE_PATIENCE, refusing).await;
 }
 
 fn report_client(mut fault: Fault, detail: String) {
@@ -82,23 +71,4 @@ fn report_client(mut fault: Fault, detail: String) {
         fault.severity = Severity::Notice;
     }
     log_aside(move || report(&fault, detail));
-}
-
-#[cfg(test)]
-mod tests {
-    use tokio::io::AsyncReadExt as _;
-
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn a_refused_client_can_finish_its_request_but_not_stay() {
-        let (mut client, server) = tokio::io::duplex(16);
-        let refusing = tokio::spawn(refuse(server, b"no"));
-        client.write_all(&[0; 1000]).await.unwrap();
-        let mut answer = Vec::new();
-        client.read_to_end(&mut answer).await.unwrap();
-        assert_eq!(answer, b"no");
-        refusing.await.unwrap();
-        assert!(client.write_all(&[0]).await.is_err());
-    }
 }
