@@ -226,13 +226,7 @@ impl Health {
                     return;
                 }
             }
-            // A member that is not heard for a while may have been on time only before a fault that all share.
-            let behind_for = self.stuck_for.min(overdue);
-            let mut others = context.backlogs.present();
-            let is_overtaken = others.any(|(_, other)| {
-                delivery_age(other, now).is_some_and(|age| age + CATCH_UP_MIN < behind_for)
-            });
-            if is_overtaken && behind_for >= LAG_MAX + delay * DELAY_FACTOR {
+            if self.stuck_for.min(overdue) >= LAG_MAX + delay * DELAY_FACTOR {
                 self.unable_since = Some(now);
                 self.stuck_for = Duration::ZERO;
                 self.rest = (self.rest * 2).clamp(REST_MIN, REST_MAX);
@@ -262,13 +256,10 @@ fn may_one_more_give_up(context: &Context) -> bool {
 
 /// Returns true if the member has delivered a record on time lately.
 fn is_on_time(other: &SenderState, now: Instant) -> bool {
-    delivery_age(other, now).is_some_and(|age| age < DELIVERY_AGE_MAX)
-}
-
-/// Returns the time since the member was last known to deliver a record on time.
-fn delivery_age(other: &SenderState, now: Instant) -> Option<Duration> {
-    let age_ms = other.stamp_at(now).saturating_sub(other.pace?.on_time_ms);
-    Some(Duration::from_millis(age_ms))
+    other.pace.is_some_and(|pace| {
+        let age_ms = other.stamp_at(now).saturating_sub(pace.on_time_ms);
+        Duration::from_millis(age_ms) < DELIVERY_AGE_MAX
+    })
 }
 
 /// Returns the median delay of the members that deliver on time, or `None` if none does.
