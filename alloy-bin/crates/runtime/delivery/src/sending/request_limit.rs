@@ -25,8 +25,8 @@ const BURST_AGE_MAX: Duration = Duration::from_secs(2);
 /// The same age at a far endpoint, in round trips. The first burst needs about ten of them, and their average can begin
 /// far too low.
 const BURST_ROUND_TRIPS: u32 = 60;
-/// The number of requests that the endpoint takes one by one before a burst gets a second one.
-const TAKEN_ALONE: u64 = 3;
+/// The number of requests that the endpoint has to take in a row before their order counts.
+const TAKEN_IN_A_ROW: u64 = 3;
 /// The multiple of the taken requests that may be under way. It is the growth in each round trip, and bounds the delay
 /// that the requests cause.
 const GROWTH: f64 = 2.0;
@@ -60,6 +60,8 @@ struct State {
     begun_total: u64,
     extra_total: u64,
     taken_total: u64,
+    /// The number of taken requests at the last failure.
+    taken_at_failure: u64,
     /// The moving average of the time for a full request. It is zero before the first one.
     round_trip: Duration,
     /// The lowest value of that average since it was last measured anew, and the lowest of all time.
@@ -235,7 +237,7 @@ impl State {
     /// answers in any order too.
     fn note_order(&mut self, begun: &Begun, elapsed: Duration) {
         self.overtaken *= 1.0 - 1.0 / OVERTAKING_KEPT;
-        if self.taken_total >= TAKEN_ALONE {
+        if self.taken_total >= self.taken_at_failure + TAKEN_IN_A_ROW {
             let begun_later = self.begun_total - begun.begun_total;
             let overtaken = self.under_way as f64 - begun_later as f64;
             let weight = (GROWTH * self.unloaded.div_duration_f64(elapsed)).min(1.0);
@@ -246,6 +248,7 @@ impl State {
     fn note_failure(&mut self) {
         self.note_carried(0.0);
         self.overtaken *= 0.75;
+        self.taken_at_failure = self.taken_total;
     }
 
     fn note_carried(&mut self, requests: f64) {
