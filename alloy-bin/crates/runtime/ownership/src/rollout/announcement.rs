@@ -193,9 +193,7 @@ pub(crate) fn configuration_of(member: &Member) -> &[u8] {
 
 /// Returns true if a member runs no components, because it has no accepted version and may not try its own.
 pub(crate) fn is_held_back(member: &Member) -> bool {
-    let has_no_version = |status: Status| {
-        status.accepted.is_none() && matches!(status.stage, Stage::Waiting | Stage::Refused)
-    };
+    let has_no_version = |status: Status| status.accepted.is_none() && !status.stage.is_on_trial();
     member.phase == Phase::Joining && Status::of(member).is_some_and(has_no_version)
 }
 
