@@ -22,11 +22,11 @@ const ORDER: [(&str, &[&str]); 2] = [
     (
         "alloy-bin/crates/runtime/ownership/src/",
         &[
-            "intents lock",
+            "intents lock seen",
             "member",
+            "rollout",
             "files",
             "backlogs relay",
-            "rollout",
             "inspection placement service",
             "driver start",
             "internal released",

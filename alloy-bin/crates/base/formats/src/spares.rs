@@ -9,6 +9,7 @@ static KEPT_MAX: LazyLock<usize> =
 
 /// The values that no thread uses now. A value for each thread would cost far more, because the work of a runtime moves
 /// through all of its threads, also the idle ones.
+#[doc(hidden)]
 pub struct Spares<T>(Mutex<Vec<T>>);
 
 impl<T> Spares<T> {

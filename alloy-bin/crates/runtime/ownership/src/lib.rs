@@ -7,11 +7,11 @@
 //! | --- | --- |
 //! | `start.rs`, `driver.rs` | the start of a member from its flags, and the task that drives its handovers |
 //! | `service.rs`, `inspection/`, `placement.rs` | [`Ownership`], which holds the parts below; what users can ask it; the members that can take relayed data |
-//! | `rollout/` | staged rollouts of a configuration |
-//! | `relay.rs`, `seen.rs`, `backlogs.rs` | data for the member that owns it, the requests that were taken, and the link of each endpoint's `Dispatcher` |
+//! | `relay.rs`, `backlogs.rs` | data for the member that owns it, and the link of each endpoint's `Dispatcher` |
 //! | `files/` | shared files and their positions |
+//! | `rollout/` | staged rollouts of a configuration |
 //! | `member/` | this agent as a member, and the shards of its components |
-//! | `intents.rs` | the protocol by which a file moves without lost or repeated lines |
+//! | `intents.rs`, `seen.rs` | the protocol by which a file moves without lost or repeated lines; the relayed requests that were taken |
 #![forbid(unsafe_code)]
 
 mod backlogs;
