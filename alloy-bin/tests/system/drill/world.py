@@ -160,7 +160,9 @@ class World:
                     "spanId": f"{place + 1:016x}",
                     "name": f"{number} {place}",
                     "status": {"code": 2 if place == trace.error else 0},
-                    "attributes": otlp.attributes({"group": str(number // GROUP % self.span_groups)}),
+                    "attributes": otlp.attributes(
+                        {"group": str(number // GROUP % self.span_groups)}
+                    ),
                 },
             )
             time.sleep(0.5)
