@@ -3,7 +3,7 @@
 use std::num::NonZero;
 use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 
-/// More values than processors are in use only while threads wait for one.
+/// The most values that are kept: one for each processor.
 static KEPT_MAX: LazyLock<usize> =
     LazyLock::new(|| std::thread::available_parallelism().map_or(1, NonZero::get));
 

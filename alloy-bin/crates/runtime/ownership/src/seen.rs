@@ -13,7 +13,7 @@ const REMEMBERED_MAX: usize = 16_384;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct Request(u64);
 
-/// What has become of a request.
+/// The state of a request that was seen.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Running,
@@ -21,7 +21,7 @@ pub(crate) enum Outcome {
     Ended(Result<Bytes, String>),
 }
 
-/// Almost all requests are taken without a reply. Those cost only their identity, because the memory fills over hours.
+/// The latest requests. Almost all are taken without a reply, and only their identity is kept.
 #[derive(Default)]
 pub(crate) struct Seen {
     order: VecDeque<Request>,

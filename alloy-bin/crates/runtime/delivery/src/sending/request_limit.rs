@@ -22,8 +22,8 @@ const CATCH_UP: Duration = Duration::from_secs(20);
 /// The age up to which waiting requests are a burst, such as one large scrape. They go as fast as the endpoint takes them
 /// without a queue.
 const BURST_AGE_MAX: Duration = Duration::from_secs(2);
-/// The same age at a far endpoint, in round trips. The first burst needs about ten of them, and their average can begin
-/// far too low.
+/// The number of round trips for which waiting requests stay a burst, if that is longer than [`BURST_AGE_MAX`]. The first
+/// burst needs about ten, and the measured round trip can be far too short at first.
 const BURST_ROUND_TRIPS: u32 = 60;
 /// The number of requests that the endpoint has to take in a row before their order counts.
 const TAKEN_IN_A_ROW: u64 = 3;
