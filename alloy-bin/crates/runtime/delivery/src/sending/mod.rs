@@ -8,7 +8,7 @@
 //! | `sample_times.rs` | keeps these lanes within half an hour of each other |
 //! | `lane.rs` | a queue of records that are sent in order |
 //! | `side_by_side.rs` | sends several requests of a lane that is behind at once |
-//! | `request_limit.rs`, `rate_limit.rs`, `extra_requests.rs` | the number of these requests for each tenant, and for the endpoint |
+//! | `request_limit.rs`, `slow_start.rs`, `rate_limit.rs`, `extra_requests.rs` | the number of these requests for each tenant, and for the endpoint |
 //! | `delivery.rs`, `sent.rs`, `backoff.rs` | delivers a batch; the result of a request; the back-off |
 //! | `search.rs` | sends a request in parts, if the endpoint does not take it whole |
 //! | `aside.rs` | sends the data that is set aside |
@@ -53,4 +53,5 @@ mod search;
 pub(crate) mod sender;
 pub(crate) mod sent;
 mod side_by_side;
+mod slow_start;
 pub(crate) mod tenant_lanes;

@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::slow_start::PAUSE;
+
 /// Refusals recur if there is one for this number of taken requests, apart from those of one round trip.
 const TAKEN_PER_REFUSAL: usize = 16;
 /// The rounds of refusals in a row that show a limit for the first time. Two can be chance.
 const ROUNDS_MIN: usize = 3;
-/// The number of taken requests after which a limit is tried with one more request at a time.
-const TAKEN_PER_TRY: u64 = 200;
-/// The most time that these requests may take at the limit's rate, so that a slow endpoint is tried as soon.
-const TRY_WITHIN: Duration = Duration::from_secs(60);
 /// The number of taken requests after a try that was not refused, for each request that fits. The limit may have ended, and a low one
 /// would otherwise slow the sender down for minutes.
 const TAKEN_PER_FURTHER_TRY: u64 = 32;
+/// The most requests between two of these tries.
+const TAKEN_PER_TRY_MAX: u64 = 200;
 /// The share of the limit that is used. The rest lets the endpoint's allowance for bursts recover.
 const USED_SHARE: f64 = 0.95;
 
@@ -52,7 +52,7 @@ impl RateLimit {
             let Some(tried) = taken_total.checked_sub(first_try) else {
                 return fitting;
             };
-            let per_try = TAKEN_PER_TRY.min(TAKEN_PER_FURTHER_TRY * fitting as u64);
+            let per_try = TAKEN_PER_TRY_MAX.min(TAKEN_PER_FURTHER_TRY * fitting as u64);
             fitting + 1 + (tried / per_try) as usize
         })
     }
@@ -71,9 +71,8 @@ impl RateLimit {
                     let round_trips = last.at.elapsed().div_duration_f64(refusal.round_trip);
                     let fitting = (USED_SHARE * taken as f64 / round_trips) as usize;
                     let fitting = fitting.max(1);
-                    let in_time = fitting as f64 * TRY_WITHIN.div_duration_f64(refusal.round_trip);
-                    let first_try = refusal.taken_total + TAKEN_PER_TRY.min(in_time as u64);
-                    self.fitting = Some((fitting, first_try));
+                    let in_pause = fitting as f64 * PAUSE.div_duration_f64(refusal.round_trip);
+                    self.fitting = Some((fitting, refusal.taken_total + in_pause as u64));
                 }
             } else {
                 last.refusals += 1;
@@ -94,8 +93,8 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_limit_is_tried_again_after_200_requests_or_those_of_a_minute() {
-        for (round_trip_ms, first_try) in [(100, 200), (2000, 30)] {
+    async fn a_limit_is_tried_again_after_the_requests_of_a_minute() {
+        for (round_trip_ms, first_try) in [(100, 600), (2000, 30)] {
             let (mut limit, round_trip) =
                 (RateLimit::default(), Duration::from_millis(round_trip_ms));
             for taken_total in [0, 2, 4] {

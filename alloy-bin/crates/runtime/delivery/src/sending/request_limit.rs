@@ -1,6 +1,6 @@
 //! The number of requests that one tenant may have at a time. Each lane may always have one. Beyond that, the limit is
 //! the lowest of three numbers: the requests that the tenant needs, twice those that the endpoint takes, and those that fit
-//! into the endpoint's rate limit, if it has shown one.
+//! into the endpoint's rate limit, if it has shown one. `slow_start.rs` slows the way there.
 //!
 //! The first two are counted for an *unloaded* round trip, which lacks the delay that extra requests cause. So that delay
 //! adds no further ones. A backlog counts only for the *shortest* round trip so far, which also lacks the delay of other senders.
@@ -11,6 +11,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::rate_limit::{RateLimit, Refusal};
+use super::slow_start::SlowStart;
 use alloy_ownership::internal::lock;
 
 /// The multiple of the arriving requests that a tenant needs to keep up, because scrapes come in bursts and answers vary.
@@ -19,6 +20,8 @@ const HEADROOM: f64 = 2.0;
 const HEADROOM_AT_SHORTEST: f64 = 3.0;
 /// The time in which a tenant tries to deliver its backlog, as in Prometheus.
 const CATCH_UP: Duration = Duration::from_secs(20);
+/// The age from which waiting requests are a backlog, because the next scrape has come at the default interval.
+const BACKLOG_AGE: Duration = Duration::from_secs(60);
 /// The age up to which waiting requests are a burst, such as one large scrape. They go as fast as the endpoint takes them
 /// without a queue.
 const BURST_AGE_MAX: Duration = Duration::from_secs(2);
@@ -37,6 +40,9 @@ const MARGIN: f64 = 1.25;
 const AVERAGED: u32 = 32;
 /// The number of answers over which an overtaking fades. It has to outlast the slow answers of its own burst.
 const OVERTAKING_KEPT: f64 = 128.0;
+/// The number of answers for which a confirmed unloaded round trip is not measured again. Each measurement lets all other
+/// requests end first, so an endpoint that is nearly full would get too few.
+const CONFIRMED_FOR: u64 = 256;
 /// Arrivals are counted over one to two of these windows.
 const WINDOW_MS: u64 = 30_000;
 
@@ -67,10 +73,13 @@ struct State {
     /// The lowest value of that average since it was last measured anew, and the lowest of all time.
     unloaded: Duration,
     shortest: Duration,
+    /// The number of taken requests up to which the unloaded round trip is beyond doubt.
+    confirmed_until: u64,
     /// The moving average of the requests that the endpoint takes in the unloaded round trip.
     carried: f64,
     /// The most requests that one has overtaken, with itself. The number fades.
     overtaken: f64,
+    slow_start: SlowStart,
     rate_limit: RateLimit,
 }
 
@@ -131,6 +140,7 @@ impl RequestLimit {
                 .rate_limit
                 .allowed(state.taken_total)
                 .min(limit as usize)
+            && (state.extra < state.slow_start.extra_max() || state.falls_behind(lag))
             && state.round_trip < self.round_trip_max
             && !state.is_unloaded_in_doubt()
     }
@@ -169,6 +179,9 @@ impl RequestLimit {
         if state.round_trip.is_zero() {
             (state.round_trip, state.unloaded, state.shortest) = (elapsed, elapsed, elapsed);
         } else if had_no_extra && state.is_unloaded_in_doubt() {
+            if elapsed <= state.unloaded.mul_f64(MARGIN) {
+                state.confirmed_until = state.taken_total + CONFIRMED_FOR;
+            }
             state.unloaded = (state.unloaded + elapsed) / 2;
             state.round_trip = state.unloaded;
         }
@@ -176,6 +189,7 @@ impl RequestLimit {
         state.unloaded = state.unloaded.min(state.round_trip);
         state.shortest = state.shortest.min(state.round_trip);
         state.taken_total += 1;
+        state.slow_start.note_taken();
         let taken = (state.taken_total - begun.taken_total) as f64;
         let carried = taken * state.unloaded.div_duration_f64(elapsed).min(1.0);
         state.note_carried(carried);
@@ -191,6 +205,7 @@ impl RequestLimit {
     pub(super) fn note_too_many(&self, begun: &Begun) {
         let state = &mut *lock(&self.state);
         state.note_failure();
+        state.slow_start.note_refusal();
         let refusal = Refusal {
             began: begun.at,
             had_extra: begun.extra_ended < state.extra_total,
@@ -215,13 +230,22 @@ impl State {
 
     /// Returns the requests that arrive in this time.
     fn arriving(&self, time: Duration) -> f64 {
-        self.arrivals.per_second() * time.as_secs_f64()
+        self.arrivals.per_second(1000) * time.as_secs_f64()
+    }
+
+    /// Returns true if the lanes need extra requests to keep up, and have fewer than Prometheus would send.
+    fn falls_behind(&self, lag: Duration) -> bool {
+        // Over a shorter time, the first scrape would look like a steady stream.
+        let arriving = self.arrivals.per_second(WINDOW_MS) * self.round_trip.as_secs_f64();
+        (arriving > self.busy_lanes as f64 || lag > BACKLOG_AGE)
+            && (self.running() as f64) < (MARGIN + lag.div_duration_f64(CATCH_UP)) * arriving
     }
 
     /// Returns true if the answers have become slower, and the tenant hardly keeps up. Either the endpoint is crowded, or
     /// it is further away now. A request without extra ones beside it tells which.
     fn is_unloaded_in_doubt(&self) -> bool {
-        self.round_trip > self.unloaded.mul_f64(MARGIN)
+        self.taken_total >= self.confirmed_until
+            && self.round_trip > self.unloaded.mul_f64(MARGIN)
             && self.carried < MARGIN * self.arriving(self.unloaded)
     }
 
@@ -269,10 +293,11 @@ impl Arrivals {
         self.requests += requests;
     }
 
-    fn per_second(&self) -> f64 {
+    /// Returns the rate over at least `min_ms`.
+    fn per_second(&self, min_ms: u64) -> f64 {
         let current_ms = self.newest_ms - self.began_ms.unwrap_or(0);
         let time_ms = current_ms + self.before.map_or(0, |_| WINDOW_MS);
-        (self.requests + self.before.unwrap_or(0.0)) * 1000.0 / time_ms.max(1000) as f64
+        (self.requests + self.before.unwrap_or(0.0)) * 1000.0 / time_ms.max(min_ms) as f64
     }
 }
 

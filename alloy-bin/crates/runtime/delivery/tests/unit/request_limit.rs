@@ -202,6 +202,57 @@ async fn a_rate_limit_refuses_few_requests_and_is_used() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_429_ends_extra_requests_for_a_minute_unless_the_tenant_needs_them() {
+    // One request at a time carries 3.3 a second.
+    for (rate, burst, backlog_s, needs_extra) in [
+        (2.0, 30, 0, false),
+        (4.0, 40, 0, true),
+        (2.0, 30, 3600, true),
+    ] {
+        let starts = Arc::new(Mutex::new(Vec::new()));
+        let (noted, mut refused) = (starts.clone(), false);
+        let store = move |now: Duration| {
+            lock(&noted).push(now);
+            let is_taken = now < RUN / 5 || std::mem::replace(&mut refused, true);
+            (2 * FAR, is_taken)
+        };
+        run_in_bursts(Status::TooManyRequests, 1, (rate, burst), backlog_s, store).await;
+        let overlaps = |seconds: std::ops::Range<u64>| {
+            let is_close = |two: &[Duration]| two[1] - two[0] < 2 * FAR;
+            let starts = lock(&starts);
+            let mut close = starts.windows(2).filter(|two| is_close(two));
+            close.any(|two| seconds.contains(&two[0].as_secs()))
+        };
+        let seen = [10..60, 65..120, 135..200].map(overlaps);
+        assert_eq!(seen, [true, needs_extra, true], "{rate}, {backlog_s}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_scrape_does_not_run_far_past_an_unknown_rate_limit() {
+    let mut limit = limited(10.0, 10.0);
+    let store = move |now| (2 * FAR, limit(now).1 || now > RUN / 20);
+    let outcome = run_in_bursts(Status::TooManyRequests, 1, (2.0, 40), 0, store).await;
+    assert!((1..=5).contains(&outcome.failed), "{outcome:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_far_store_that_is_nearly_full_takes_each_scrape_before_the_next() {
+    let mut queue = serial(20);
+    let store = move |now| (queue(now).0 + 2 * FAR, true);
+    let outcome = run_in_bursts(Status::Unavailable, 1, (16.0, 80), 0, store).await;
+    assert!(outcome.latest < Duration::from_secs(6), "{outcome:?}");
+    // The opposite is a crowded store that has room later, but is further away.
+    let mut queue = serial(20);
+    let store = move |now| match now < RUN / 3 {
+        true => (queue(now).0 + 2 * FAR, true),
+        false => (10 * FAR, true),
+    };
+    let moved = run_in_bursts(Status::Unavailable, 1, (16.0, 80), 0, store).await;
+    assert!(moved.lag_s < 6, "{moved:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_sender_that_fits_into_a_rate_limit_catches_up() {
     for per_second in [20.0, 100.0] {
         let store = limited(per_second, per_second);
@@ -389,9 +440,9 @@ async fn no_request_is_added_to_answers_that_are_nearly_too_late() {
 fn arrivals_follow_the_stamps_of_the_last_minute() {
     let mut arrivals = Arrivals::default();
     (0..=1000).for_each(|tenth| arrivals.add(5000 + 100 * tenth, 0.5));
-    assert_eq!(arrivals.per_second().round(), 5.0);
+    assert_eq!(arrivals.per_second(1000).round(), 5.0);
     arrivals.add(0, 0.5);
-    assert_eq!(arrivals.per_second().round(), 5.0);
+    assert_eq!(arrivals.per_second(1000).round(), 5.0);
     arrivals.add(500_000, 0.5);
-    assert!(arrivals.per_second() < 0.1);
+    assert!(arrivals.per_second(1000) < 0.1);
 }
