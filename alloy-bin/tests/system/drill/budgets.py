@@ -485,8 +485,12 @@ def delays(hit: Hit, timeline: Timeline) -> list[Delay]:
         case "full disk":
             return [Delay(hit.targets, at, at + TAKEOVER_S) for at in attempts(hit, timeline)]
         case "targets unlisted":
-            dropped = frozenset(one for one in hit.targets if timeline.pauses(hit, one))
-            return [Delay(dropped, hit.begin, taken_over(hit, timeline))]
+            until = taken_over(hit, timeline)
+            return [
+                Delay(frozenset({target}), hit.begin, min(until, pause.end + INTERVAL_S))
+                for target in hit.targets
+                for pause in timeline.pauses(hit, target)
+            ]
     return []
 
 
