@@ -6,6 +6,7 @@ and none has a lost line.
 
 import dataclasses
 import math
+from collections.abc import Iterator
 
 from . import table
 from .differences import Difference, Harm
@@ -377,7 +378,34 @@ def full_disk(hit: Hit, timeline: Timeline) -> list[Budget]:
         grant(cause, Harm.SCRAPE_LOST, scrapes, hit.begin, hit.end + 1, members=hit.members),
         grant(cause, Harm.MARKER_LOST, 1, hit.begin, hit.end + 1, members=hit.members),
         *slots_behind_full_disk(hit, timeline),
+        *(
+            grant(
+                cause,
+                Harm.SCRAPE_LOST,
+                items_in(wait.end - wait.begin, INTERVAL_S),
+                wait.begin,
+                wait.end,
+                members=hit.members,
+                targets=wait.targets,
+            )
+            for wait in waits_for_taker(hit, timeline)
+        ),
     ]
+
+
+def waits_for_taker(hit: Hit, timeline: Timeline) -> Iterator[Delay]:
+    """A member with a full disk keeps a target while the next member in rank has dropped it, and is not skipped yet.
+
+    The drill does not see the ranks. But the member has given up its work only if another of its targets has moved in time.
+    """
+    due = hit.begin + REFUSING_S + INTERVAL_S
+    kept = timeline.scraped_by(dataclasses.replace(hit, begin=due))
+    if not timeline.scraped_by(hit) - kept:
+        return
+    for dropped in timeline.during(hit.begin, due, "targets unlisted"):
+        until = min(hit.end, taken_over(dropped, timeline))
+        if dropped.members != hit.members and until > hit.begin + REFUSING_S:
+            yield Delay(kept, hit.begin + REFUSING_S, until)
 
 
 def slots_behind_full_disk(hit: Hit, timeline: Timeline) -> list[Budget]:
@@ -483,7 +511,8 @@ def delays(hit: Hit, timeline: Timeline) -> list[Delay]:
             wait = dataclasses.replace(takeover(hit, timeline), backlog_at=hit.begin - LAST_S)
             return [Delay(hit.targets, hit.begin, hit.begin + TAKEOVER_S), wait, meeting]
         case "full disk":
-            return [Delay(hit.targets, at, at + TAKEOVER_S) for at in attempts(hit, timeline)]
+            moves = [Delay(hit.targets, at, at + TAKEOVER_S) for at in attempts(hit, timeline)]
+            return [*moves, *waits_for_taker(hit, timeline)]
         case "targets unlisted":
             until = taken_over(hit, timeline)
             return [
