@@ -460,12 +460,14 @@ def unlisted(hit: Hit, timeline: Timeline) -> list[Budget]:
 
 
 def forgotten_series(hit: Hit, timeline: Timeline) -> list[Budget]:
-    """The series of a target that waits for its takeover are only in the memory of another member, which a restart loses."""
+    """The series of a target that waits for its takeover are only in the memory of its successor, which may restart or be full."""
     cause, found = hit.cause(table.UNABLE_OWNER), []
     for target in hit.targets:
         for pause in timeline.pauses(hit, target):
-            restarts = timeline.during(pause.begin - LAST_S, pause.end, "stopped", "killed")
-            if any(restart.members != hit.members for restart in restarts):
+            faults = timeline.during(
+                pause.begin - LAST_S, pause.end, "stopped", "killed", "full disk"
+            )
+            if any(fault.members != hit.members for fault in faults):
                 only = frozenset({target})
                 found.append(grant(cause, Harm.MARKER_LOST, 1, pause.end, pause.end, targets=only))
     return found
