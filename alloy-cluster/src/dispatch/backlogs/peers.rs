@@ -174,6 +174,12 @@ impl Peers {
             .is_some_and(|peer| peer.answer == Answer::Backlog)
     }
 
+    /// Returns true if a report to the member had to be repeated, and still has no answer.
+    pub(super) fn is_silent(&self, name: &NodeName) -> bool {
+        let peer = self.by_name.get(name);
+        peer.is_some_and(|peer| peer.unanswered > 1)
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.by_name.is_empty()
     }

@@ -226,7 +226,10 @@ impl Health {
                     return;
                 }
             }
-            if self.stuck_for.min(overdue) >= LAG_MAX + delay * DELAY_FACTOR {
+            let has_lasted = self.stuck_for.min(overdue) >= LAG_MAX + delay * DELAY_FACTOR;
+            // A member that is not heard may have been on time only before a fault that all share.
+            let mut others = context.backlogs.answering();
+            if has_lasted && others.any(|other| other.is_able && is_on_time(other, now)) {
                 self.unable_since = Some(now);
                 self.stuck_for = Duration::ZERO;
                 self.rest = (self.rest * 2).clamp(REST_MIN, REST_MAX);

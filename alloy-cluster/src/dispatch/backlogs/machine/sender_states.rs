@@ -39,6 +39,13 @@ impl Backlogs {
         })
     }
 
+    /// Returns the sender states of the present members that answer. The state of a silent one may be outdated.
+    pub(crate) fn answering(&self) -> impl Iterator<Item = &SenderState> {
+        self.present()
+            .filter(|(name, _)| !self.peers.is_silent(name))
+            .map(|(_, other)| other)
+    }
+
     /// Returns the copies without an outcome that this node should hold for members that are gone.
     pub(crate) fn expected_copies(&self) -> Vec<CopyId> {
         let mut expected = Vec::new();
