@@ -19,7 +19,7 @@ use super::entry::{Asked, Claim, Entry, Held, Role, Source};
 use super::loans::Loan;
 use super::machine::Handover;
 use super::placement::{Moved, Seats};
-use super::saved::{SAVED_VERSION, Wait};
+use super::saved::{History, SAVED_VERSION, Wait};
 use super::table::Knowledge;
 use super::transfers::{Attached, CONFIRM_VERSION, Handed};
 use super::types::{Trust, Version};
@@ -386,6 +386,10 @@ impl Handover {
     }
 
     fn answer(&mut self, to: &NodeName, key: Key, kind: AnswerKind) {
+        // A new member that does not know this would prefer the saved state to the one that the last owner hands over.
+        if kind == AnswerKind::Saved && self.restart.history() == History::Continued {
+            self.queue.first(to, Message::Established);
+        }
         self.queue
             .answer(to, key, kind, self.table.copy(key).cloned());
     }
@@ -678,18 +682,26 @@ mod tests {
 
     use super::*;
     use crate::handover::HandoverOptions;
+    use crate::handover::saved::Restart;
     use crate::membership::{Member, Node, View};
     use crate::sharding::Rendezvous;
 
-    /// Returns the member "a", which owns the key 7 and has claimed it only from "b". The view also has "c".
-    fn claiming(now: Instant) -> Handover {
+    /// Returns one of the members "a", "b" and "c". The first owns the key 7.
+    fn member(name: &str, now: Instant) -> Handover {
         let address = ([10, 0, 0, 1], 1).into();
         let mut members = ["a", "b", "c"].map(|name| Member::new(Node::new(name, address)));
         members[0].phase = Phase::Active;
         let options = HandoverOptions::default();
-        let mut handover = Handover::new("a".into(), options, Arc::new(Rendezvous));
+        let mut handover = Handover::new(name.into(), options, Arc::new(Rendezvous));
         handover.set_keys(now, [7]);
-        handover.set_view(now, Arc::new(View::new(1, members.into())));
+        let view = View::new(1, members.into()).with_versions(|_| SAVED_VERSION);
+        handover.set_view(now, Arc::new(view));
+        handover
+    }
+
+    /// Returns the member "a", which has claimed the key 7 only from "b".
+    fn claiming(now: Instant) -> Handover {
+        let mut handover = member("a", now);
         handover.claim(now, 7, vec!["b".into()], Asked::OwnerBefore);
         handover
     }
@@ -719,6 +731,46 @@ mod tests {
             assert_eq!(copy.state.as_deref(), state.map(str::as_bytes));
             // In term 0, a pipeline would wait a minute before it takes the key for new.
             assert_eq!(copy.version.term, 2);
+        }
+    }
+
+    #[test]
+    fn an_old_saved_copy_loses_to_the_handed_state_only_in_a_cluster_that_has_kept_running() {
+        // The holder of the copy knows of that history, and the claimant is new.
+        for (is_known, is_new, expected) in [
+            (true, true, "row 100"),
+            (false, true, "row 5"),
+            (true, false, "row 5"),
+        ] {
+            let now = Instant::now();
+            let (mut claimant, mut holder) = (claiming(now), member("c", now));
+            (claimant.restart, holder.restart) = (Restart::loading(), Restart::loading());
+            claimant.restart.end_loading();
+            holder.restart.end_loading();
+            if !is_new {
+                claimant.restart = Restart::default();
+            }
+            if is_known {
+                _ = holder.restart.handle_established();
+            }
+            let version = Version {
+                term: 1,
+                sequence: 0,
+            };
+            holder.keep_saved(now, 7, version, "row 5".into());
+            while let Some((to, message)) = holder.poll_message() {
+                if to == "a".into() {
+                    claimant.handle_message(now, &"c".into(), &message);
+                }
+            }
+            assert!(answer(
+                &mut claimant,
+                "b",
+                AnswerKind::Stopped,
+                Some("row 100")
+            ));
+            let state = claimant.table.copy(7).unwrap().state.as_deref();
+            assert_eq!(state, Some(expected.as_bytes()), "{is_known}, {is_new}");
         }
     }
 

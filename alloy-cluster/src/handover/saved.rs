@@ -5,7 +5,8 @@
 //! when all are back, after [`ABSENCE_TIMEOUT`], or when an *established* member answers. That is one that has been in the
 //! cluster for that long, or has seen another member stop: the states have lived on in that cluster.
 //!
-//! A saved state is also sent to the owner of its key, which may have started without it.
+//! A saved state is also sent to the owner of its key, which may have started without it. If the cluster has kept running,
+//! the sender says so first, because the state may then be an old copy.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -108,7 +109,7 @@ impl Restart {
                 && new.is_none_or(|new| new.node.incarnation != old.node.incarnation)
         });
         if has_one_stopped && !self.is_waiting() {
-            return self.handle_established();
+            return self.continue_history();
         }
         if self.is_new && view.members().len() > 1 {
             self.until.get_or_insert(now + ABSENCE_TIMEOUT);
@@ -185,7 +186,15 @@ impl Restart {
         }
     }
 
+    /// Takes a member's word that the cluster has kept running. A node that is no longer new may be the source of that word.
     pub(super) fn handle_established(&mut self) -> Wait {
+        match self.is_new {
+            true => self.continue_history(),
+            false => Wait::Unchanged,
+        }
+    }
+
+    fn continue_history(&mut self) -> Wait {
         self.is_new = false;
         self.history = History::Continued;
         self.end_wait()
