@@ -108,6 +108,12 @@ impl Handover {
         }
     }
 
+    /// Sets the mode of the pipeline, which the members compare with their rules.
+    #[cfg(all(feature = "tokio", feature = "wal"))]
+    pub(crate) fn set_mode(&mut self, mode: u8) {
+        self.members.set_mode(mode);
+    }
+
     /// Makes a key keep the state of the member that acts on it or has just stopped it, whatever its version. This suits
     /// states that only follow the clock, such as the time of the last poll. By default the higher version wins, which
     /// protects a position from a member that had to start without it.

@@ -129,8 +129,13 @@ impl Members {
             .then_some(Message::Rules(self.rules))
     }
 
+    #[cfg(all(feature = "tokio", feature = "wal"))]
+    pub(super) fn set_mode(&mut self, mode: u8) {
+        self.rules.mode = mode;
+    }
+
     pub(super) fn handle_rules(&mut self, from: &NodeName, theirs: Rules, queue: &mut SendQueue) {
-        if theirs == self.rules {
+        if theirs.agree_with(self.rules) {
             self.other_rules.remove(from);
         } else if self.other_rules.insert(from.clone(), theirs) != Some(theirs)
             && let Some(problem) = self.problem_with(from, theirs)
@@ -154,6 +159,7 @@ impl Members {
 
     fn problem_with(&self, name: &NodeName, theirs: Rules) -> Option<PeerProblem> {
         let kind = match theirs.sharder == self.rules.sharder {
+            true if theirs.options == self.rules.options => ProblemKind::OtherMode,
             true => ProblemKind::OtherOptions,
             false => ProblemKind::OtherSharder,
         };

@@ -20,6 +20,8 @@ const MEMBERS: u8 = 8;
 pub(super) struct Rules {
     pub(super) sharder: u64,
     pub(super) options: u64,
+    /// The mode of a pipeline. It is 0 for other handovers, and up to version 0.5.0.
+    pub(super) mode: u8,
 }
 
 impl Rules {
@@ -27,7 +29,14 @@ impl Rules {
         Rules {
             sharder: hash_of_ranks(sharder),
             options: hash_of_options(options),
+            mode: 0,
         }
+    }
+
+    /// Returns true unless the rules are known to differ.
+    pub(super) fn agree_with(self, other: Rules) -> bool {
+        (self.sharder, self.options) == (other.sharder, other.options)
+            && (self.mode == other.mode || self.mode == 0 || other.mode == 0)
     }
 }
 
@@ -120,8 +129,12 @@ mod tests {
         let released = Rules {
             sharder: 10_797_011_991_075_648_073,
             options: 3_244_421_341_483_603_138,
+            mode: 0,
         };
         assert_eq!(rules, released);
+        let in_mode = |mode| Rules { mode, ..rules };
+        assert!(in_mode(1).agree_with(released) && released.agree_with(in_mode(1)));
+        assert!(in_mode(1).agree_with(in_mode(1)) && !in_mode(1).agree_with(in_mode(2)));
         let ring = Rules::of(&Ring::new(), &defaults);
         assert_eq!(
             (ring.options, ring.sharder == rules.sharder),

@@ -8,7 +8,7 @@
 //!   3 replicate         | batch (u64) | key | copy ...
 //!   4 replicated        | batch (u64) |
 //!   5 offer, 6 taken    | key (u64) ...
-//!   7 rules             | hash of the sharder (u64) | hash of the options (u64) |
+//!   7 rules             | hash of the sharder (u64) | hash of the options (u64) | mode of a pipeline, if any |
 //!   8 expected          | name (text) ...
 //!   9 established       |
 //!  10 summary           | 0 answer, 1 question | 0 able, 1 failing, 2 unable, 3 retired | digests of keys, zones, your pins, setting (u64) |
@@ -172,6 +172,9 @@ impl Message {
                 out.put_u8(7);
                 out.put_u64_le(rules.sharder);
                 out.put_u64_le(rules.options);
+                if rules.mode != 0 {
+                    out.put_u8(rules.mode);
+                }
             }
             Message::Expected(names) => {
                 out.put_u8(8);
@@ -248,6 +251,7 @@ impl Message {
             7 => Ok(Message::Rules(Rules {
                 sharder: take_u64(&mut bytes)?,
                 options: take_u64(&mut bytes)?,
+                mode: bytes.first().copied().unwrap_or(0),
             })),
             8 => {
                 let mut names = Vec::new();
@@ -516,6 +520,7 @@ mod tests {
             Message::Rules(Rules {
                 sharder: 5,
                 options: 6,
+                mode: 2,
             }),
             Message::Answer(vec![
                 answer(AnswerKind::Idle, None),

@@ -54,6 +54,8 @@ pub enum ProblemKind {
     OtherSharder,
     /// The other member uses other [`HandoverOptions`](crate::HandoverOptions).
     OtherOptions,
+    /// The pipeline of the other member differs from this one in `with_positions` or `with_replay`.
+    OtherMode,
 }
 
 impl ProblemKind {
@@ -68,6 +70,7 @@ impl ProblemKind {
             ProblemKind::ClockDiffers { .. } => "clock_differs",
             ProblemKind::OtherSharder => "other_sharder",
             ProblemKind::OtherOptions => "other_options",
+            ProblemKind::OtherMode => "other_mode",
         }
     }
 }
@@ -119,6 +122,10 @@ impl fmt::Display for PeerProblem {
             ProblemKind::OtherSharder => write!(
                 formatter,
                 "{peer} distributes keys by another sharder, so some have no owner and others two: use the same on all members"
+            ),
+            ProblemKind::OtherMode => write!(
+                formatter,
+                "{peer} runs a pipeline in another mode (with_positions, with_replay, or neither), so a key that moves can repeat its records: use the same on all members"
             ),
             ProblemKind::OtherOptions => {
                 write!(

@@ -334,7 +334,7 @@ pub(crate) async fn with_text(
     job.await.map_err(|error| error.to_string())
 }
 
-fn default_handover(cluster: &Cluster) -> Handover {
+pub(crate) fn default_handover(cluster: &Cluster) -> Handover {
     Handover::new(
         cluster.me().clone(),
         HandoverOptions::default(),

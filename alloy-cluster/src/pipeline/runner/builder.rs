@@ -12,7 +12,7 @@ use crate::membership::net::{Cluster, ClusterConfig};
 use crate::membership::wire::seal::KeyRing;
 use crate::membership::{Node, NodeName};
 use crate::pipeline::outbox::{Directory, Recovery, SinkOptions};
-use crate::pipeline::worker::Worker;
+use crate::pipeline::worker::{Worker, default_handover};
 use crate::sharding::Key;
 
 /// The size of a segment. Each copy of another member's backlog takes at least one.
@@ -160,7 +160,13 @@ impl PipelineBuilder {
                 (cluster, Some(Box::new(driver)))
             }
         };
-        let mut worker = Worker::with_items(cluster, &name, items);
+        let mut handover = default_handover(&cluster);
+        handover.set_mode(match self.numbering.recovery {
+            Recovery::Copy => 1,
+            Recovery::Replay => 2,
+            Recovery::Positions => 3,
+        });
+        let mut worker = Worker::with_handover_and_items(cluster, &name, handover, items);
         let mut options = DeliveryOptions::default();
         match store {
             Some(store) => worker = worker.with_store(store),

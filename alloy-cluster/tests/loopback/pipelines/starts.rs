@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use alloy_cluster::delivery::AppendError;
 use alloy_cluster::{
-    Departure, Error, Key, KeyRing, Membership, Outgoing, Output, Pipeline, StopSignal,
+    Departure, Error, Key, KeyRing, Membership, Outgoing, Output, Pipeline, ProblemKind, StopSignal,
 };
 use tokio::sync::mpsc;
 use tokio::time::sleep;
@@ -173,4 +173,21 @@ async fn members_with_encryption_meet_only_those_that_have_their_key() {
     let shared = world.builder("d").with_cluster(first.clone());
     let error = shared.with_encryption(keys(1)).build([(0, ())]).await;
     assert!(matches!(error, Err(Error::EncryptionOfSharedNode)));
+}
+
+#[tokio::test]
+async fn only_members_with_another_mode_are_a_problem() {
+    let world = World::with_rows(10);
+    let mut members = world.cluster(["a", "b"], |one| one.with_replay()).await;
+    let has_problem = |member: &super::world::Member| {
+        let mut problems = member.cluster.problems().into_iter();
+        problems.any(|problem| problem.kind == ProblemKind::OtherMode)
+    };
+    assert!(!members.iter().any(has_problem));
+    let join = [members[0].cluster.node().address];
+    members.push(world.start(world.builder("c").with_join(join)).await);
+    wait_until("both sides name the other mode", || {
+        has_problem(&members[2]) && members[..2].iter().any(has_problem)
+    })
+    .await;
 }
