@@ -130,9 +130,15 @@ async fn a_store_that_fails_often_or_limits_the_rate_gets_one_request_at_a_time(
 
 /// Delivers five scrapes of 60 requests, and returns the most requests at a time during the last two.
 async fn most_at_the_end(outbox: &Outbox, store: &Store) -> usize {
+    most_at_the_end_of_backlog(outbox, store, 0).await
+}
+
+/// Does the same with scrapes that have this age.
+async fn most_at_the_end_of_backlog(outbox: &Outbox, store: &Store, age_ms: u64) -> usize {
     for time in 0..5 {
         outbox.accept(&scrape(1, time, 0..120)).await.unwrap();
     }
+    outbox.endpoint_log.set_stamp_lead(age_ms);
     let sending = send(outbox);
     store.has(3 * 240).await;
     store.forget_most_at_a_time();
@@ -145,14 +151,15 @@ async fn most_at_the_end(outbox: &Outbox, store: &Store) -> usize {
 #[tokio::test]
 async fn a_few_failures_do_not_end_the_parallel_requests() {
     // One 429 in 20 requests recurs often enough to show a rate limit, whose size depends on the speed of the machine.
-    for (status, period) in [(503, 20), (429, 40)] {
+    // One request at a time keeps up with these scrapes, so after a 429 only an old backlog needs more.
+    for (status, period, age_ms) in [(503, 20, 0), (429, 40, 1_200_000)] {
         let (world, store) = start().await;
         let mut requests = 0;
         store.fail_with(status, move |_| {
             requests += 1;
             requests % period == 1
         });
-        let most = most_at_the_end(&world.open().await, &store).await;
+        let most = most_at_the_end_of_backlog(&world.open().await, &store, age_ms).await;
         assert!(most >= 8, "{status}: {most}");
     }
 }
