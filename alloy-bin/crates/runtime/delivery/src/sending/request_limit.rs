@@ -18,6 +18,8 @@ use alloy_ownership::internal::lock;
 const HEADROOM: f64 = 2.0;
 /// The multiple that applies to the shortest round trip, before the backlog is added.
 const HEADROOM_AT_SHORTEST: f64 = 3.0;
+/// The multiple that applies before the slow start allows more. It makes up for the requests that wait after each 429.
+const HEADROOM_AFTER_429: f64 = 1.5;
 /// The time in which a tenant tries to deliver its backlog, as in Prometheus.
 const CATCH_UP: Duration = Duration::from_secs(20);
 /// The age from which waiting requests are a backlog, because the next scrape has come at the default interval.
@@ -38,8 +40,8 @@ const GROWTH: f64 = 2.0;
 const MARGIN: f64 = 1.25;
 /// The number of requests over which the round trip is averaged. With 8, its lowest value is only half of the mean.
 const AVERAGED: u32 = 32;
-/// The number of answers over which an overtaking fades. It has to outlast the slow answers of its own burst.
-const OVERTAKING_KEPT: f64 = 128.0;
+/// The number of answers over which the most requests without a queue fade. They have to last until the next burst.
+const WITHOUT_QUEUE_KEPT: f64 = 128.0;
 /// The number of answers for which a confirmed unloaded round trip is not measured again. Each measurement lets all other
 /// requests end first, so an endpoint that is nearly full would get too few.
 const CONFIRMED_FOR: u64 = 256;
@@ -77,8 +79,8 @@ struct State {
     confirmed_until: u64,
     /// The moving average of the requests that the endpoint takes in the unloaded round trip.
     carried: f64,
-    /// The most requests that one has overtaken, with itself. The number fades.
-    overtaken: f64,
+    /// The most requests that the endpoint is known to take side by side. The number fades.
+    without_queue: f64,
     slow_start: SlowStart,
     rate_limit: RateLimit,
 }
@@ -133,14 +135,15 @@ impl RequestLimit {
         let needed = to_keep_up.max(to_catch_up * state.arriving(state.shortest));
         let mut limit = needed.ceil().min((GROWTH * state.carried).round());
         if lag < BURST_AGE_MAX.max(state.round_trip * BURST_ROUND_TRIPS) {
-            limit = limit.max((GROWTH * state.taken_without_queue()).round());
+            limit = limit.max((GROWTH * state.without_queue).round());
         }
         state.running()
             < state
                 .rate_limit
                 .allowed(state.taken_total)
                 .min(limit as usize)
-            && (state.extra < state.slow_start.extra_max() || state.falls_behind(lag))
+            && (state.extra < state.slow_start.extra_max()
+                || state.falls_behind(lag) && state.slow_start.may_be_chance())
             && state.round_trip < self.round_trip_max
             && !state.is_unloaded_in_doubt()
     }
@@ -193,7 +196,7 @@ impl RequestLimit {
         let taken = (state.taken_total - begun.taken_total) as f64;
         let carried = taken * state.unloaded.div_duration_f64(elapsed).min(1.0);
         state.note_carried(carried);
-        state.note_order(begun, elapsed);
+        state.note_without_queue(begun, elapsed);
     }
 
     /// Notes that a request has failed, which has carried nothing.
@@ -201,11 +204,11 @@ impl RequestLimit {
         lock(&self.state).note_failure();
     }
 
-    /// Notes that the endpoint has answered 429.
-    pub(super) fn note_too_many(&self, begun: &Begun) {
+    /// Notes that the endpoint has answered 429, with this `Retry-After`.
+    pub(super) fn note_too_many(&self, begun: &Begun, after: Option<Duration>) {
         let state = &mut *lock(&self.state);
         state.note_failure();
-        state.slow_start.note_refusal();
+        state.slow_start.note_refusal(begun.at, after);
         let refusal = Refusal {
             began: begun.at,
             had_extra: begun.extra_ended < state.extra_total,
@@ -233,12 +236,13 @@ impl State {
         self.arrivals.per_second(1000) * time.as_secs_f64()
     }
 
-    /// Returns true if the lanes need extra requests to keep up, and have fewer than Prometheus would send.
+    /// Returns true if the lanes need extra requests to keep up, and have too few for that.
     fn falls_behind(&self, lag: Duration) -> bool {
         // Over a shorter time, the first scrape would look like a steady stream.
         let arriving = self.arrivals.per_second(WINDOW_MS) * self.round_trip.as_secs_f64();
         (arriving > self.busy_lanes as f64 || lag > BACKLOG_AGE)
-            && (self.running() as f64) < (MARGIN + lag.div_duration_f64(CATCH_UP)) * arriving
+            && (self.running() as f64)
+                < (HEADROOM_AFTER_429 + lag.div_duration_f64(CATCH_UP)) * arriving
     }
 
     /// Returns true if the answers have become slower, and the tenant hardly keeps up. Either the endpoint is crowded, or
@@ -249,29 +253,25 @@ impl State {
             && self.carried < MARGIN * self.arriving(self.unloaded)
     }
 
-    /// Returns the number of requests that the endpoint is known to take side by side. A queue makes all answers slower,
-    /// and a request cannot overtake those that wait in it. If the answers only vary, their average says little, but their order does.
-    fn taken_without_queue(&self) -> f64 {
-        let is_as_fast = self.round_trip <= self.shortest.mul_f64(GROWTH);
-        let carried = if is_as_fast { self.carried } else { 0.0 };
-        carried.max(self.overtaken)
-    }
-
-    /// Notes how many earlier requests a taken one has overtaken. A late answer counts for less, because a crowded endpoint
-    /// answers in any order too.
-    fn note_order(&mut self, begun: &Begun, elapsed: Duration) {
-        self.overtaken *= 1.0 - 1.0 / OVERTAKING_KEPT;
+    /// Notes how many requests the endpoint has taken side by side. A queue makes all answers slower, and a request cannot
+    /// overtake those that wait in it. If the answers only vary, their average says little, but their order does. A late answer
+    /// counts for less, because a crowded endpoint answers in any order too.
+    fn note_without_queue(&mut self, begun: &Begun, elapsed: Duration) {
+        self.without_queue *= 1.0 - 1.0 / WITHOUT_QUEUE_KEPT;
+        if self.round_trip <= self.shortest.mul_f64(GROWTH) {
+            self.without_queue = self.without_queue.max(self.carried);
+        }
         if self.taken_total >= self.taken_at_failure + TAKEN_IN_A_ROW {
             let begun_later = self.begun_total - begun.begun_total;
             let overtaken = self.under_way as f64 - begun_later as f64;
             let weight = (GROWTH * self.unloaded.div_duration_f64(elapsed)).min(1.0);
-            self.overtaken = self.overtaken.max(overtaken * weight).max(1.0);
+            self.without_queue = self.without_queue.max(overtaken * weight).max(1.0);
         }
     }
 
     fn note_failure(&mut self) {
         self.note_carried(0.0);
-        self.overtaken *= 0.75;
+        self.without_queue *= 0.75;
         self.taken_at_failure = self.taken_total;
     }
 

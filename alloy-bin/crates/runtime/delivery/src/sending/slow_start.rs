@@ -10,11 +10,16 @@ const TAKEN_PER_REQUEST: u64 = 4;
 /// The time after a 429 in which the number does not grow. A rate limit that binds answers 429 again within it.
 pub(super) const PAUSE: Duration = Duration::from_secs(60);
 
+/// The multiple of its `Retry-After` within which a further 429 is no chance. More requests would then mostly add waits.
+const WAITS_PER_GAP: u32 = 5;
+
 /// The requests that the endpoint has taken since its last 429.
 #[derive(Default)]
 pub(super) struct SlowStart {
     taken: u64,
     refused_at: Option<Instant>,
+    /// The time of the last 429 that was no chance.
+    limited_at: Option<Instant>,
 }
 
 impl SlowStart {
@@ -31,7 +36,20 @@ impl SlowStart {
         self.taken += u64::from(self.refused_at.is_none_or(|at| at.elapsed() > PAUSE));
     }
 
-    pub(super) fn note_refusal(&mut self) {
-        (self.taken, self.refused_at) = (0, Some(Instant::now()));
+    /// Returns false if the endpoint has lately asked for several waits in a short time.
+    pub(super) fn may_be_chance(&self) -> bool {
+        self.limited_at.is_none_or(|at| at.elapsed() > PAUSE)
+    }
+
+    /// Notes a 429 with this `Retry-After` to a request that began at this time.
+    pub(super) fn note_refusal(&mut self, began: Instant, after: Option<Duration>) {
+        let now = Instant::now();
+        if let (Some(last), Some(after)) = (self.refused_at, after)
+            && began >= last
+            && now - last < after.min(PAUSE) * WAITS_PER_GAP
+        {
+            self.limited_at = Some(now);
+        }
+        (self.taken, self.refused_at) = (0, Some(now));
     }
 }

@@ -35,6 +35,8 @@ struct Store {
 enum Status {
     Unavailable,
     TooManyRequests,
+    /// The answer is 429 with a `Retry-After` of 2 s.
+    RetryAfter,
 }
 
 #[derive(Debug)]
@@ -161,7 +163,8 @@ async fn request(store: Arc<Store>, limit: Arc<RequestLimit>) -> bool {
         store.failed.fetch_add(1, Relaxed);
         match store.status {
             Status::Unavailable => limit.note_failed(),
-            Status::TooManyRequests => limit.note_too_many(&begun),
+            Status::TooManyRequests => limit.note_too_many(&begun, None),
+            Status::RetryAfter => limit.note_too_many(&begun, Some(Duration::from_secs(2))),
         }
     }
     is_taken
@@ -226,6 +229,41 @@ async fn a_429_ends_extra_requests_for_a_minute_unless_the_tenant_needs_them() {
         let seen = [10..60, 65..120, 135..200].map(overlaps);
         assert_eq!(seen, [true, needs_extra, true], "{rate}, {backlog_s}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn frequent_waits_end_extra_requests_but_rare_ones_do_not() {
+    for (gap_s, keeps_up) in [(6, false), (30, true)] {
+        let mut next = Duration::ZERO;
+        let store = move |now| {
+            let is_taken = now < next;
+            next = if is_taken {
+                next
+            } else {
+                now + Duration::from_secs(gap_s)
+            };
+            (2 * FAR, is_taken)
+        };
+        let outcome = run_with(Status::RetryAfter, 1, 8.0, 0, store).await;
+        let one_by_one = RUN.div_duration_f64(2 * FAR) as usize;
+        let seen = (outcome.lag_s < 10, outcome.taken > one_by_one + 50);
+        assert_eq!(seen, (keeps_up, keeps_up), "{gap_s}: {outcome:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn single_requests_between_two_bursts_do_not_slow_the_second() {
+    let limit = RequestLimit::new(Duration::from_secs(10));
+    let _busy = limit.busy_lane();
+    for count in [1; 100].into_iter().chain([20]).chain([1; 10]) {
+        let requests = Vec::from_iter((0..count).map(|_| limit.begin()));
+        tokio::time::advance(FAR).await;
+        for begun in requests {
+            limit.note_taken(&begun, 1.0);
+        }
+    }
+    let add = || limit.allows_extra(Duration::ZERO).then(|| limit.extra());
+    assert!(Vec::from_iter(std::iter::from_fn(add)).len() >= 20);
 }
 
 #[tokio::test(start_paused = true)]

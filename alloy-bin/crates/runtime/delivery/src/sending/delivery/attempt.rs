@@ -173,12 +173,13 @@ impl Delivery {
             }
             Posted::Later {
                 obstacle: Obstacle::TooManyRequests,
+                after,
                 ..
-            }
-            | Posted::Never {
+            } => lane.limit.note_too_many(&begun, *after),
+            Posted::Never {
                 reason: Rejection::TooManyRequests,
                 ..
-            } => lane.limit.note_too_many(&begun),
+            } => lane.limit.note_too_many(&begun, None),
             Posted::Later { .. } => lane.limit.note_failed(),
             _ => {}
         }
