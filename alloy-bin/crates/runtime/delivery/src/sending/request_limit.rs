@@ -81,6 +81,8 @@ struct State {
     carried: f64,
     /// The most requests that the endpoint is known to take side by side. The number fades.
     without_queue: f64,
+    /// The highest lag of a lane that has lately found no room, and the number of taken requests up to which that counts.
+    waiting: (Duration, u64),
     slow_start: SlowStart,
     rate_limit: RateLimit,
 }
@@ -129,7 +131,7 @@ impl RequestLimit {
 
     /// Returns true if a lane whose oldest record has this age may begin a further request.
     pub(super) fn allows_extra(&self, lag: Duration) -> bool {
-        let state = lock(&self.state);
+        let mut state = lock(&self.state);
         let to_keep_up = HEADROOM * state.arriving(state.unloaded);
         let to_catch_up = HEADROOM_AT_SHORTEST + lag.div_duration_f64(CATCH_UP);
         let needed = to_keep_up.max(to_catch_up * state.arriving(state.shortest));
@@ -137,11 +139,11 @@ impl RequestLimit {
         if lag < BURST_AGE_MAX.max(state.round_trip * BURST_ROUND_TRIPS) {
             limit = limit.max((GROWTH * state.without_queue).round());
         }
-        state.running()
-            < state
-                .rate_limit
-                .allowed(state.taken_total)
-                .min(limit as usize)
+        let limit = state
+            .rate_limit
+            .allowed(state.taken_total)
+            .min(limit as usize);
+        state.has_room(limit, lag)
             && (state.extra < state.slow_start.extra_max()
                 || state.falls_behind(lag) && state.slow_start.may_be_chance())
             && state.round_trip < self.round_trip_max
@@ -229,6 +231,22 @@ impl RequestLimit {
 impl State {
     fn running(&self) -> usize {
         self.busy_lanes + self.extra
+    }
+
+    /// Returns true if a lane with this lag finds room within the limit. A lane fills its own places again at once, so at an
+    /// endpoint that queues, it leaves the upper half to a lane with older records. The lower half keeps that endpoint busy.
+    fn has_room(&mut self, limit: usize, lag: Duration) -> bool {
+        let (oldest, until) = self.waiting;
+        let is_one_older = self.taken_total < until && oldest > lag;
+        if self.running() >= limit {
+            if !is_one_older {
+                self.waiting = (lag, self.taken_total + limit as u64);
+            }
+            return false;
+        }
+        let is_crowded = self.busy_lanes > 1 && self.round_trip > self.unloaded.mul_f64(MARGIN);
+        let gives_way = is_crowded && is_one_older && oldest > lag + self.round_trip;
+        !gives_way || 2 * self.running() <= limit
     }
 
     /// Returns the requests that arrive in this time.

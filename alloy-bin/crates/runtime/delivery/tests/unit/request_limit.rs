@@ -475,6 +475,30 @@ async fn no_request_is_added_to_answers_that_are_nearly_too_late() {
 }
 
 #[test]
+fn only_at_an_endpoint_that_queues_does_a_lane_leave_room_to_older_records() {
+    let seconds = Duration::from_secs;
+    // The round trip, the running requests, the requests that were taken meanwhile, and the lag of the second lane.
+    for case @ (round_trip, running, taken_total, lag_s, has_room) in [
+        (2 * FAR, 9, 1, 2, false),
+        (2 * FAR, 9, 1, 20, true),
+        (2 * FAR, 5, 1, 2, true),
+        (2 * FAR, 9, 10, 2, true),
+        (FAR, 9, 1, 2, true),
+    ] {
+        let mut state = State {
+            busy_lanes: 2,
+            extra: 8,
+            round_trip,
+            unloaded: FAR,
+            ..State::default()
+        };
+        assert!(!state.has_room(10, seconds(20)));
+        (state.extra, state.taken_total) = (running - 2, taken_total);
+        assert_eq!(state.has_room(10, seconds(lag_s)), has_room, "{case:?}");
+    }
+}
+
+#[test]
 fn arrivals_follow_the_stamps_of_the_last_minute() {
     let mut arrivals = Arrivals::default();
     (0..=1000).for_each(|tenth| arrivals.add(5000 + 100 * tenth, 0.5));
