@@ -378,19 +378,19 @@ def full_disk(hit: Hit, timeline: Timeline) -> list[Budget]:
         grant(cause, Harm.SCRAPE_LOST, scrapes, hit.begin, hit.end + 1, members=hit.members),
         grant(cause, Harm.MARKER_LOST, 1, hit.begin, hit.end + 1, members=hit.members),
         *slots_behind_full_disk(hit, timeline),
-        *(
-            grant(
-                cause,
-                Harm.SCRAPE_LOST,
-                items_in(wait.end - wait.begin, INTERVAL_S),
-                wait.begin,
-                wait.end,
-                members=hit.members,
-                targets=wait.targets,
-            )
-            for wait in waits_for_taker(hit, timeline)
-        ),
+        *kept_behind_full_disk(hit, timeline),
     ]
+
+
+def kept_behind_full_disk(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """A target that waits for its next owner loses its scrapes, and the marker of a series that ends meanwhile."""
+    cause = hit.cause(table.UNABLE_OWNER)
+    for wait in waits_for_taker(hit, timeline):
+        scrapes = items_in(wait.end - wait.begin, INTERVAL_S)
+        for harm, items in ((Harm.SCRAPE_LOST, scrapes), (Harm.MARKER_LOST, 1)):
+            yield grant(
+                cause, harm, items, wait.begin, wait.end, members=hit.members, targets=wait.targets
+            )
 
 
 def waits_for_taker(hit: Hit, timeline: Timeline) -> Iterator[Delay]:
