@@ -40,8 +40,8 @@ const GROWTH: f64 = 2.0;
 const MARGIN: f64 = 1.25;
 /// The number of requests over which the round trip is averaged. With 8, its lowest value is only half of the mean.
 const AVERAGED: u32 = 32;
-/// The number of answers over which the most requests without a queue fade. They have to last until the next burst.
-const WITHOUT_QUEUE_KEPT: f64 = 128.0;
+/// The number of answers over which an overtaking fades. It has to outlast the slow answers of its own burst.
+const OVERTAKING_KEPT: f64 = 128.0;
 /// The number of answers for which a confirmed unloaded round trip is not measured again. Each measurement lets all other
 /// requests end first, so an endpoint that is nearly full would get too few.
 const CONFIRMED_FOR: u64 = 256;
@@ -79,8 +79,8 @@ struct State {
     confirmed_until: u64,
     /// The moving average of the requests that the endpoint takes in the unloaded round trip.
     carried: f64,
-    /// The most requests that the endpoint is known to take side by side. The number fades.
-    without_queue: f64,
+    /// The most requests that one has overtaken, with itself. The number fades.
+    overtaken: f64,
     /// The highest lag of a lane that has lately found no room, and the number of taken requests up to which that counts.
     waiting: (Duration, u64),
     slow_start: SlowStart,
@@ -137,7 +137,7 @@ impl RequestLimit {
         let needed = to_keep_up.max(to_catch_up * state.arriving(state.shortest));
         let mut limit = needed.ceil().min((GROWTH * state.carried).round());
         if lag < BURST_AGE_MAX.max(state.round_trip * BURST_ROUND_TRIPS) {
-            limit = limit.max((GROWTH * state.without_queue).round());
+            limit = limit.max((GROWTH * state.taken_without_queue()).round());
         }
         let limit = state
             .rate_limit
@@ -198,7 +198,7 @@ impl RequestLimit {
         let taken = (state.taken_total - begun.taken_total) as f64;
         let carried = taken * state.unloaded.div_duration_f64(elapsed).min(1.0);
         state.note_carried(carried);
-        state.note_without_queue(begun, elapsed);
+        state.note_order(begun, elapsed);
     }
 
     /// Notes that a request has failed, which has carried nothing.
@@ -271,25 +271,29 @@ impl State {
             && self.carried < MARGIN * self.arriving(self.unloaded)
     }
 
-    /// Notes how many requests the endpoint has taken side by side. A queue makes all answers slower, and a request cannot
-    /// overtake those that wait in it. If the answers only vary, their average says little, but their order does. A late answer
-    /// counts for less, because a crowded endpoint answers in any order too.
-    fn note_without_queue(&mut self, begun: &Begun, elapsed: Duration) {
-        self.without_queue *= 1.0 - 1.0 / WITHOUT_QUEUE_KEPT;
-        if self.round_trip <= self.shortest.mul_f64(GROWTH) {
-            self.without_queue = self.without_queue.max(self.carried);
-        }
+    /// Returns the number of requests that the endpoint is known to take side by side. A queue makes all answers slower,
+    /// and a request cannot overtake those that wait in it. If the answers only vary, their average says little, but their order does.
+    fn taken_without_queue(&self) -> f64 {
+        let is_as_fast = self.round_trip <= self.shortest.mul_f64(GROWTH);
+        let carried = if is_as_fast { self.carried } else { 0.0 };
+        carried.max(self.overtaken)
+    }
+
+    /// Notes how many earlier requests a taken one has overtaken. A late answer counts for less, because a crowded endpoint
+    /// answers in any order too.
+    fn note_order(&mut self, begun: &Begun, elapsed: Duration) {
+        self.overtaken *= 1.0 - 1.0 / OVERTAKING_KEPT;
         if self.taken_total >= self.taken_at_failure + TAKEN_IN_A_ROW {
             let begun_later = self.begun_total - begun.begun_total;
             let overtaken = self.under_way as f64 - begun_later as f64;
             let weight = (GROWTH * self.unloaded.div_duration_f64(elapsed)).min(1.0);
-            self.without_queue = self.without_queue.max(overtaken * weight).max(1.0);
+            self.overtaken = self.overtaken.max(overtaken * weight).max(1.0);
         }
     }
 
     fn note_failure(&mut self) {
         self.note_carried(0.0);
-        self.without_queue *= 0.75;
+        self.overtaken *= 0.75;
         self.taken_at_failure = self.taken_total;
     }
 

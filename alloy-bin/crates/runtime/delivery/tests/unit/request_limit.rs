@@ -252,21 +252,6 @@ async fn frequent_waits_end_extra_requests_but_rare_ones_do_not() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn single_requests_between_two_bursts_do_not_slow_the_second() {
-    let limit = RequestLimit::new(Duration::from_secs(10));
-    let _busy = limit.busy_lane();
-    for count in [1; 100].into_iter().chain([20]).chain([1; 10]) {
-        let requests = Vec::from_iter((0..count).map(|_| limit.begin()));
-        tokio::time::advance(FAR).await;
-        for begun in requests {
-            limit.note_taken(&begun, 1.0);
-        }
-    }
-    let add = || limit.allows_extra(Duration::ZERO).then(|| limit.extra());
-    assert!(Vec::from_iter(std::iter::from_fn(add)).len() >= 20);
-}
-
-#[tokio::test(start_paused = true)]
 async fn the_first_scrape_does_not_run_far_past_an_unknown_rate_limit() {
     let mut limit = limited(10.0, 10.0);
     let store = move |now| (2 * FAR, limit(now).1 || now > RUN / 20);
