@@ -1,6 +1,6 @@
 //! The number of requests that one tenant may have at a time. Each lane may always have one. Beyond that, the limit is
 //! the lowest of three numbers: the requests that the tenant needs, twice those that the endpoint takes, and those that fit
-//! into the endpoint's rate limit, if it has shown one. `slow_start.rs` slows the way there.
+//! into the endpoint's rate limit, if it has shown one. `slow_start.rs` limits how fast the number grows.
 //!
 //! The first two are counted for an *unloaded* round trip, which lacks the delay that extra requests cause. So that delay
 //! adds no further ones. A backlog counts only for the *shortest* round trip so far, which also lacks the delay of other senders.
@@ -18,11 +18,11 @@ use alloy_ownership::internal::lock;
 const HEADROOM: f64 = 2.0;
 /// The multiple that applies to the shortest round trip, before the backlog is added.
 const HEADROOM_AT_SHORTEST: f64 = 3.0;
-/// The multiple that applies before the slow start allows more. It makes up for the requests that wait after each 429.
+/// The multiple for a tenant that needs more requests than the slow start allows. It makes up for the wait after each 429.
 const HEADROOM_AFTER_429: f64 = 1.5;
 /// The time in which a tenant tries to deliver its backlog, as in Prometheus.
 const CATCH_UP: Duration = Duration::from_secs(20);
-/// The age from which waiting requests are a backlog, because the next scrape has come at the default interval.
+/// The age from which waiting requests are a backlog, and not one large scrape. It is the default scrape interval.
 const BACKLOG_AGE: Duration = Duration::from_secs(60);
 /// The age up to which waiting requests are a burst, such as one large scrape. They go as fast as the endpoint takes them
 /// without a queue.
@@ -233,8 +233,9 @@ impl State {
         self.busy_lanes + self.extra
     }
 
-    /// Returns true if a lane with this lag finds room within the limit. A lane fills its own places again at once, so at an
-    /// endpoint that queues, it leaves the upper half to a lane with older records. The lower half keeps that endpoint busy.
+    /// Returns true if a lane with this lag may add a request within the limit. A lane replaces its answered requests at once,
+    /// and would starve the others. So at an endpoint that queues, it stops at half of the limit while a lane with older
+    /// records waits. That half keeps the endpoint busy.
     fn has_room(&mut self, limit: usize, lag: Duration) -> bool {
         let (oldest, until) = self.waiting;
         let is_one_older = self.taken_total < until && oldest > lag;

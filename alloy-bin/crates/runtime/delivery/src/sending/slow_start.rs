@@ -1,5 +1,5 @@
-//! Keeps a tenant from running far past a rate limit that is not known yet. Its requests at a time grow slowly, and begin at
-//! one again after each 429. `request_limit.rs` exempts a tenant that would fall behind, because that 429 may be chance.
+//! Keeps a tenant from running far past a rate limit that is not known yet. Its requests at a time grow slowly, and go back to
+//! one for each lane after each 429. `request_limit.rs` exempts a tenant that would fall behind, because that 429 may be chance.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ const TAKEN_PER_REQUEST: u64 = 4;
 /// The time after a 429 in which the number does not grow. A rate limit that binds answers 429 again within it.
 pub(super) const PAUSE: Duration = Duration::from_secs(60);
 
-/// The multiple of its `Retry-After` within which a further 429 is no chance. More requests would then mostly add waits.
+/// A 429 that follows the last one within this multiple of its `Retry-After` shows a rate limit. Extra requests then only add waits.
 const WAITS_PER_GAP: u32 = 5;
 
 /// The requests that the endpoint has taken since its last 429.
@@ -18,7 +18,7 @@ const WAITS_PER_GAP: u32 = 5;
 pub(super) struct SlowStart {
     taken: u64,
     refused_at: Option<Instant>,
-    /// The time of the last 429 that was no chance.
+    /// The time of the last 429 that has shown a rate limit.
     limited_at: Option<Instant>,
 }
 
@@ -26,7 +26,7 @@ impl SlowStart {
     /// Returns the most requests at a time beside the first one of each lane.
     pub(super) fn extra_max(&self) -> usize {
         match self.taken / TAKEN_PER_REQUEST {
-            // The first step counts twice, because one request at a time is slow, and shows nothing about the endpoint.
+            // The first extra request comes a step early, because single requests show nothing about the endpoint's capacity.
             steps @ 0..=1 => steps as usize,
             steps => steps as usize - 1,
         }
