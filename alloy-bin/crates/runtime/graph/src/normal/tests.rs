@@ -344,6 +344,30 @@ fn an_outage_counts_only_for_a_changed_sink_that_has_worked_before() {
 }
 
 #[test]
+fn the_outage_of_a_changed_sink_ends_with_a_delivery_and_not_with_the_handover_of_its_backlog() {
+    let doubtful = Verdict::Doubtful("it: status 404".to_owned());
+    // The items that wait during the outage, and those that are delivered after it.
+    for (waiting, delivered, expected) in [
+        (10, 0, doubtful),
+        (10, 10, Verdict::Passed),
+        (0, 0, Verdict::Passed),
+    ] {
+        let mut bench = Bench::of_lines();
+        bench.reading.role = Role::Sink;
+        bench.run(15, 1, 1);
+        bench.change();
+        bench.reading.waiting = waiting;
+        bench.reading.trouble = Some("status 404".to_owned());
+        bench.run(10, 1, 1);
+        assert_eq!(bench.verdict(), None);
+        (bench.reading.waiting, bench.reading.trouble) = (0, None);
+        bench.reading.delivered += delivered;
+        bench.run(30, 0, 0);
+        assert_eq!(bench.verdict(), Some(expected));
+    }
+}
+
+#[test]
 fn a_source_may_be_removed() {
     let mut bench = Bench::of_lines();
     bench.reading.role = Role::Source;

@@ -17,7 +17,15 @@ pub(super) struct Trial {
     collapsed_before: Vec<Measure>,
     had_keys: bool,
     delivered_before: u64,
-    trouble_since: Option<Instant>,
+    trouble: Option<Trouble>,
+}
+
+/// A fault that the component has reported since the reload, and that has not ended.
+struct Trouble {
+    since: Instant,
+    text: String,
+    /// The number of delivered items at the last report, if items of a sink were waiting then.
+    delivered: Option<u64>,
 }
 
 /// A fault of a component, with its figures.
@@ -39,18 +47,28 @@ impl Trial {
             collapsed_before: history.collapsed_measures(),
             had_keys: history.last().keys.is_some_and(|keys| keys > 0),
             delivered_before: reading.delivered,
-            trouble_since: None,
+            trouble: None,
         }
     }
 
     pub(super) fn handle_reading(&mut self, now: Instant, reading: &Reading) {
-        let has_trouble = self.trouble(reading).is_some();
-        self.trouble_since = has_trouble.then(|| self.trouble_since.unwrap_or(now));
+        let Some(text) = self.reported_trouble(reading).cloned() else {
+            // A sink that hands its backlog to other members has no failing request either. Only a delivery shows that it works.
+            self.trouble
+                .take_if(|trouble| trouble.delivered != Some(reading.delivered));
+            return;
+        };
+        let is_waiting = reading.role == Role::Sink && reading.waiting > 0;
+        self.trouble = Some(Trouble {
+            since: self.trouble.as_ref().map_or(now, |known| known.since),
+            text,
+            delivered: is_waiting.then_some(reading.delivered),
+        });
     }
 
     /// True if the component may still fail: it has just become unhealthy, or has not delivered yet.
     pub(super) fn is_open(&self, reading: &Reading) -> bool {
-        self.trouble_since.is_some() || reading.waiting > 0 && self.has_not_delivered(reading)
+        self.trouble.is_some() || reading.waiting > 0 && self.has_not_delivered(reading)
     }
 
     pub(super) fn failure(&self, now: Instant, history: &History) -> Option<Failure> {
@@ -64,11 +82,10 @@ impl Trial {
         if let Some(why) = stopped(Measure::Passed).or_else(dropped_scrapes) {
             return Some(Failure::Drops(why));
         }
-        if self
-            .trouble_since
-            .is_some_and(|since| now >= since + TROUBLE_TIME)
+        if let Some(trouble) = &self.trouble
+            && now >= trouble.since + TROUBLE_TIME
         {
-            return self.trouble(reading).cloned().map(Failure::Fails);
+            return Some(Failure::Fails(trouble.text.clone()));
         }
         if let Some(why) = stopped(Measure::Kept).filter(|_| !self.was_failing) {
             return Some(Failure::Fails(why));
@@ -99,7 +116,7 @@ impl Trial {
     }
 
     /// Returns a trouble that began after the reload. The outage of an endpoint counts only if its sink has changed.
-    fn trouble<'a>(&self, reading: &'a Reading) -> Option<&'a String> {
+    fn reported_trouble<'a>(&self, reading: &'a Reading) -> Option<&'a String> {
         let delay = reading
             .delay
             .as_ref()
