@@ -188,11 +188,15 @@ impl Log {
                         return Ok(false);
                     }
                     let stamp_ms = segment.stamp(header.delta_ms);
-                    segment.note(IndexEntry {
+                    let entry = IndexEntry {
                         position,
                         offset,
                         stamp_ms,
-                    });
+                    };
+                    if position == from {
+                        segment.note_read(entry);
+                    }
+                    segment.note(entry);
                     let payload = reader.payload(offset, &header);
                     collected.items.push(Item::Record(Record {
                         position,

@@ -44,6 +44,9 @@ const EXTENSION: &str = ".wal";
 /// The distance in bytes between two entries of a segment's index. At most this many bytes are read
 /// unnecessarily to find a position.
 pub(crate) const INDEX_STEP: u64 = 64 << 10;
+/// The difference of stamps for which a read adds an index entry, and the size of an index from which it adds none.
+const STAMP_STEP_MS: u64 = 1000;
+const STAMP_ENTRIES_MAX: usize = 1024;
 
 /// Locks the mutex, also after a panic in another thread: every value behind a lock of this crate
 /// is valid between statements.
@@ -193,6 +196,15 @@ pub(crate) struct IndexEntry {
     pub(crate) stamp_ms: u64,
 }
 
+/// Returns the number of entries at or before the position.
+fn place_in(index: &[IndexEntry], position: Position) -> usize {
+    match index.last() {
+        // A writer, and a reader that is the first one here, need no search.
+        Some(last) if last.position <= position => index.len(),
+        _ => index.partition_point(|known| known.position <= position),
+    }
+}
+
 /// A segment of the running log.
 pub(crate) struct Segment {
     pub(crate) header: SegmentHeader,
@@ -201,7 +213,7 @@ pub(crate) struct Segment {
     /// The size of the file on disk.
     file_bytes: AtomicU64,
     extent: Mutex<Extent>,
-    /// A sparse, sorted index with at most one entry per `INDEX_STEP` bytes.
+    /// A sparse, sorted index: at most one entry per `INDEX_STEP` bytes, and those of [`Segment::note_read`].
     index: Mutex<Vec<IndexEntry>>,
     /// The gaps that have been counted, as start -> end. They do not touch each other.
     damage_counted: Mutex<BTreeMap<Position, Position>>,
@@ -276,17 +288,27 @@ impl Segment {
     /// Adds the location of a record to the index, if the index has no entry near it.
     pub(crate) fn note(&self, entry: IndexEntry) {
         let mut index = lock(&self.index);
-        let after = match index.last() {
-            // A writer, and a reader that is the first one here, need no search.
-            Some(last) if last.position <= entry.position => index.len(),
-            _ => index.partition_point(|known| known.position <= entry.position),
-        };
+        let after = place_in(&index, entry.position);
         let far = |known: &IndexEntry| known.offset.abs_diff(entry.offset) >= INDEX_STEP;
         if after
             .checked_sub(1)
             .is_none_or(|before| far(&index[before]))
             && index.get(after).is_none_or(far)
         {
+            index.insert(after, entry);
+        }
+    }
+
+    /// Adds the record at which a read begins, if the entry before it is much older. The index gives a cursor its age, and
+    /// `INDEX_STEP` bytes of a quiet log can cover hours.
+    pub(crate) fn note_read(&self, entry: IndexEntry) {
+        let mut index = lock(&self.index);
+        let after = place_in(&index, entry.position);
+        let is_much_older = |known: &IndexEntry| {
+            known.position < entry.position
+                && entry.stamp_ms.saturating_sub(known.stamp_ms) >= STAMP_STEP_MS
+        };
+        if index.len() < STAMP_ENTRIES_MAX && index[..after].last().is_some_and(is_much_older) {
             index.insert(after, entry);
         }
     }

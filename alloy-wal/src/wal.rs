@@ -134,7 +134,8 @@ pub struct Cursor {
     /// The bytes on disk from `acknowledged` to the end of the log.
     pub lag_bytes: u64,
     /// The `stamp_ms` of the oldest record that is not acknowledged, if there is one. If that
-    /// record is not in memory, this is the stamp of a record up to about 64 KiB before it.
+    /// record is not in memory, this is the stamp of a record up to about 64 KiB before it. A read
+    /// that begins at the cursor usually makes it exact to a second.
     pub oldest_stamp_ms: Option<u64>,
 }
 

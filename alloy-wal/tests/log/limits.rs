@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use alloy_wal::conformance::{append, read_all, small_options};
-use alloy_wal::{Error, FaultyStorage, GapReason, Item, Log, Options, Policy, Start, Wal};
+use alloy_wal::{Error, FaultyStorage, GapReason, Item, Log, Options, Policy, Read, Start, Wal};
 
 fn bytes_in(directory: &Path) -> u64 {
     let entries = std::fs::read_dir(directory).expect("readable");
@@ -233,6 +233,29 @@ fn cursors_tell_how_far_behind_a_consumer_is() {
         (0, 0, None)
     );
     assert_eq!(log.consumers().len(), 1);
+}
+
+#[test]
+fn a_quiet_log_that_is_opened_again_does_not_take_the_age_of_delivered_records() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let log = Log::open(directory.path(), Options::default()).expect("opens");
+    let consumer = log.consumer("c", Start::Oldest).expect("created");
+    for minute in 1..=60 {
+        log.append(&[b"line"], minute * 60_000).expect("room");
+    }
+    log.sync().expect("the disk works");
+    log.acknowledge(consumer, 0..58).expect("written");
+    log.close().expect("closes");
+    drop(log);
+
+    let log = Log::open(directory.path(), Options::default()).expect("opens");
+    let consumer = log.consumer("c", Start::Oldest).expect("known");
+    // The read of a later record must not hide the older one.
+    for from in [58, 59] {
+        log.read(from, Read::default()).expect("reads");
+        let cursor = log.cursor(consumer).expect("known");
+        assert_eq!(cursor.oldest_stamp_ms, Some(59 * 60_000));
+    }
 }
 
 #[test]
