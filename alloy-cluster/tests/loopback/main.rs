@@ -19,6 +19,7 @@ mod contracts;
 mod embedding;
 mod installations;
 mod jobs;
+mod links;
 mod members;
 mod namespaces;
 mod pipelines;

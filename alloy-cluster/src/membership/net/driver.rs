@@ -406,6 +406,12 @@ impl Driver {
         self.send_packets().await;
         // This comes first, so that no message goes to a link that is then closed.
         self.publish_view();
+        if self.swim.stats().rejoins > lock(&self.counters.swim).rejoins {
+            // The members have closed their ends. This node may not have received that, and would write into dead connections.
+            self.outgoing
+                .drain()
+                .for_each(|(_, (_, task))| task.abort());
+        }
         while let Some((to, payload)) = self.swim.poll_message() {
             self.push_frame(&to, Frame::State(payload));
         }
