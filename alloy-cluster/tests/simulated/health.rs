@@ -20,6 +20,8 @@ struct World {
     ms: u64,
     /// Returns true if the request of a member fails.
     fails: fn(&str, &[Outgoing]) -> bool,
+    /// Returns true if a message of the first member to the second one is lost.
+    loses: fn(&str, &str) -> bool,
     /// The time that one sync takes on each member.
     sync_ms: [u64; 3],
     /// The time at which the newest delivered record of each key was appended.
@@ -48,6 +50,7 @@ impl World {
             network,
             ms: 0,
             fails: |_, _| false,
+            loses: |_, _| false,
             sync_ms: [2000; 3],
             delivered_ms: BTreeMap::new(),
             _folder: folder,
@@ -104,6 +107,9 @@ impl World {
             outbox.handle_answer(now, request.id, is_taken);
         }
         while let Some((to, message)) = self.outboxes[index].dispatcher_mut().poll_message() {
+            if (self.loses)(name, to.as_str()) {
+                continue;
+            }
             let to = NAMES.iter().position(|other| *other == to.as_str());
             let receiver = self.outboxes[to.expect("a member")].dispatcher_mut();
             receiver.handle_message(now, &name.into(), message);
@@ -137,6 +143,28 @@ fn a_member_whose_records_fail_gives_up_its_keys_although_empty_requests_pass() 
     world.fails = |_, _| false;
     world.run(55, |world| assert_eq!(world.stale(), 0));
     assert_eq!(world.shares(), usual);
+}
+
+#[test]
+fn a_member_that_cannot_connect_to_anybody_gives_up_its_keys_to_members_that_it_hears() {
+    let mut world = World::new();
+    world.fails = |name, _| name == "a";
+    // The others learn of the failure, so they keep reporting.
+    world.run(2, |_| {});
+    world.loses = |from, _| from == "a";
+    world.run(30, |_| {});
+    assert_eq!(world.shares()[0], 0);
+}
+
+#[test]
+fn a_member_that_hears_nobody_in_an_outage_keeps_its_keys() {
+    let mut world = World::new();
+    let usual = world.shares();
+    world.fails = |name, _| name == "a";
+    world.run(4, |_| {});
+    world.fails = |_, _| true;
+    world.loses = |_, to| to == "a";
+    world.run(40, |world| assert_eq!(world.shares(), usual));
 }
 
 #[test]

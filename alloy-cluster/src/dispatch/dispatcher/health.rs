@@ -228,7 +228,7 @@ impl Health {
             }
             let has_lasted = self.stuck_for.min(overdue) >= LAG_MAX + delay * DELAY_FACTOR;
             // A member that is not heard may have been on time only before a fault that all share.
-            let mut others = context.backlogs.answering();
+            let mut others = context.backlogs.heard(now);
             if has_lasted && others.any(|other| other.is_able && is_on_time(other, now)) {
                 self.unable_since = Some(now);
                 self.stuck_for = Duration::ZERO;

@@ -6,6 +6,7 @@ use super::{Backlogs, COUNTS_INTERVAL, Presence};
 use crate::dispatch::backlogs::Backlog;
 use crate::dispatch::backlogs::sender_state::{CopyId, CopyOutcome, Ended, SenderState};
 use crate::membership::NodeName;
+use crate::timeouts::ANSWER_TIMEOUT;
 
 impl Backlogs {
     /// Sets this node's sender state. Its numbers are reported only now and then, and only if another member needs them.
@@ -39,10 +40,12 @@ impl Backlogs {
         })
     }
 
-    /// Returns the sender states of the present members that answer. The state of a silent one may be outdated.
-    pub(crate) fn answering(&self) -> impl Iterator<Item = &SenderState> {
+    /// Returns the sender states of the present members that answer, or have just reported. The others may be outdated.
+    pub(crate) fn heard(&self, now: Instant) -> impl Iterator<Item = &SenderState> {
         self.present()
-            .filter(|(name, _)| !self.peers.is_silent(name))
+            .filter(move |(name, other)| {
+                !self.peers.is_silent(name) || now < other.read_at + ANSWER_TIMEOUT
+            })
             .map(|(_, other)| other)
     }
 
