@@ -64,12 +64,12 @@ impl Observer {
             graph.sent();
             metrics
         };
-        let output = self
-            .output
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
-        self.summaries.send(metrics, &output, &self.id).await;
+        self.summaries.send(metrics, &self.output(), &self.id).await;
+    }
+
+    fn output(&self) -> Output {
+        let output = self.output.lock().unwrap_or_else(PoisonError::into_inner);
+        output.clone()
     }
 }
 
@@ -144,7 +144,9 @@ impl Component for ConnectorServicegraph {
             shared.close_and_wait().await;
             shared.hand_over().await;
         }
-        self.observer.send().await;
+        let observer = &self.observer;
+        observer.send().await;
+        observer.summaries.finish(&observer.output()).await;
     }
 
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {

@@ -92,6 +92,7 @@ impl Component for ConnectorSpanmetrics {
         }
         self.counter.totals().end();
         self.send().await;
+        self.summaries.finish(&self.output()).await;
     }
 
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
@@ -129,12 +130,12 @@ impl ConnectorSpanmetrics {
             totals.sent(time_ns);
             metrics
         };
-        let output = self
-            .output
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
-        self.summaries.send(metrics, &output, &self.id).await;
+        self.summaries.send(metrics, &self.output(), &self.id).await;
+    }
+
+    fn output(&self) -> Output {
+        let output = self.output.lock().unwrap_or_else(PoisonError::into_inner);
+        output.clone()
     }
 }
 

@@ -83,6 +83,20 @@ impl Summaries {
         }
     }
 
+    /// Offers the waiting messages once more, because the component stops. A consumer that refuses one counts it as lost.
+    pub(crate) async fn finish(&self, output: &Output) {
+        let mut memory = self.turn.lock().await;
+        let waiting =
+            std::mem::take(&mut *self.waiting.lock().unwrap_or_else(PoisonError::into_inner));
+        for message in waiting {
+            if Attempt::Last.scope(output.offer(&message)).await.is_err() {
+                self.dropped
+                    .fetch_add(message.items.into(), Ordering::Relaxed);
+            }
+        }
+        memory.set(0);
+    }
+
     /// Adds a message, and drops the oldest ones if there are too many, or if there is no memory for them.
     fn add(&self, new: Option<OtlpBatch>, memory: &mut StateShare) {
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
@@ -117,6 +131,8 @@ mod tests {
     struct Taker {
         taken: Mutex<Vec<u32>>,
         refuses: Mutex<bool>,
+        /// The items that it has refused at their last attempt.
+        lost: Mutex<Vec<u32>>,
     }
 
     #[async_trait]
@@ -124,6 +140,9 @@ mod tests {
         async fn consume(&self, batch: &OtlpBatch) -> Result<(), ConsumeError> {
             tokio::task::yield_now().await;
             if *self.refuses.lock().unwrap() {
+                if Attempt::current() == Attempt::Last {
+                    self.lost.lock().unwrap().push(batch.items);
+                }
                 return Err(ConsumeError::Full {
                     by: "taker".to_owned(),
                     reason: "full".to_owned(),
@@ -147,6 +166,22 @@ mod tests {
             summaries.send(message(2), &output, "a")
         );
         assert_eq!(*taker.taken.lock().unwrap(), [1, 2]);
+    }
+
+    #[tokio::test]
+    async fn messages_that_wait_at_the_stop_are_delivered_or_reported_as_lost() {
+        for (has_room, taken, lost) in [(true, vec![1, 2], vec![]), (false, vec![], vec![1, 2])] {
+            let (summaries, taker) = (Summaries::default(), Arc::new(Taker::default()));
+            let output = Output::all(taker.clone());
+            *taker.refuses.lock().unwrap() = true;
+            for items in [1, 2] {
+                summaries.send(message(items), &output, "a").await;
+            }
+            *taker.refuses.lock().unwrap() = !has_room;
+            summaries.finish(&output).await;
+            assert_eq!(*taker.taken.lock().unwrap(), taken);
+            assert_eq!(*taker.lost.lock().unwrap(), lost);
+        }
     }
 
     #[test]
