@@ -272,12 +272,14 @@ def comeback(hit: Hit) -> list[Budget]:
 
 
 def cut_off(hit: Hit, timeline: Timeline) -> list[Budget]:
-    """A member cannot tell that it is cut off from the only other one, so both read the files."""
-    both_read = rereading(hit, timeline) if len(timeline.present(hit.begin)) <= 1 else []
+    """A member cannot tell that it is cut off from the only other one, so both read the files, and adopt each other's backlogs."""
+    as_in_split = []
+    if len(timeline.present(hit.begin)) <= 1:
+        as_in_split = [*rereading(hit, timeline), *adopted_backlog(hit, timeline)]
     # TCP still delivers the request that was under way. It doubles its pauses, so that takes at most as long as the fault.
     cause, spans = hit.cause(table.RETURN), items_in(LAST_S, SPAN_S)
     resent = grant(cause, Harm.SPAN_DOUBLED, spans, hit.end, members=hit.members, across=hit.begin)
-    return [*both_read, resent]
+    return [*as_in_split, resent]
 
 
 def rereading(hit: Hit, timeline: Timeline) -> list[Budget]:
