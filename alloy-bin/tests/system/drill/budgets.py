@@ -381,7 +381,17 @@ def full_disk(hit: Hit, timeline: Timeline) -> list[Budget]:
         grant(cause, Harm.MARKER_LOST, 1, hit.begin, hit.end + 1, members=hit.members),
         *slots_behind_full_disk(hit, timeline),
         *kept_behind_full_disk(hit, timeline),
+        *counts_behind_full_disk(hit, timeline),
     ]
+
+
+def counts_behind_full_disk(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """Span metrics that find no room wait in memory, so they are lost if the process ends before the disk has room."""
+    for end in timeline.during(hit.begin, hit.end, "stopped", "killed"):
+        if end.members == hit.members and end.begin >= hit.begin:
+            first = hit.begin - LAST_S
+            spans = items_in(end.begin - first, SPAN_S)
+            yield grant(hit.cause(table.UNABLE_OWNER), Harm.COUNT_LOST, spans, first, end.begin)
 
 
 def kept_behind_full_disk(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
