@@ -279,7 +279,24 @@ def cut_off(hit: Hit, timeline: Timeline) -> list[Budget]:
     # TCP still delivers the request that was under way. It doubles its pauses, so that takes at most as long as the fault.
     cause, spans = hit.cause(table.RETURN), items_in(LAST_S, SPAN_S)
     resent = grant(cause, Harm.SPAN_DOUBLED, spans, hit.end, members=hit.members, across=hit.begin)
-    return [*as_in_split, resent]
+    return [*as_in_split, resent, *backlog_beside_full_disks(hit, timeline)]
+
+
+def backlog_beside_full_disks(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """A backlog gets no copy if the disks of all other members are full. They overtake it when their wait has ended."""
+    others = timeline.present(hit.begin)
+    if not others or not others <= timeline.members_in(hit.begin, "full disk"):
+        return
+    for outage in timeline.during(hit.begin, hit.begin, "endpoint away"):
+        first = outage.begin - LAST_S
+        yield grant(
+            hit.cause(table.NO_COPY),
+            Harm.SCRAPE_LOST,
+            items_in(hit.begin - first, INTERVAL_S),
+            first,
+            members=hit.members,
+            needs_refusal=True,
+        )
 
 
 def rereading(hit: Hit, timeline: Timeline) -> list[Budget]:
