@@ -69,7 +69,11 @@ pub(crate) fn check(run: &Run, rules: &Rules) -> Verdict {
         mut violations,
     } = checker.verdict;
     let damages = run.hits.iter().filter(|hit| hit.fault.kind == Kind::Damage);
-    if history.reported_lost > damages.count() as u64 {
+    // A power failure leaves holes among the records that were not synced. They may count as far as items are really lost.
+    let lost = history.items.values().filter(|life| life.stored.is_empty());
+    let has_holes = (run.hits.iter()).any(|hit| hit.fault.kind == Kind::PowerFailure);
+    let torn = if has_holes { lost.count() } else { 0 };
+    if history.reported_lost > (damages.count() + torn) as u64 {
         violations.push(format!(
             "Reported: {} records count as lost",
             history.reported_lost
