@@ -174,18 +174,21 @@ impl Hit {
         self.overlaps(run) && (self.lacks_copy || self.loses_holder(run))
     }
 
-    /// Returns the time from which the fault takes back the notes of deliveries. A slow disk has not synced them.
+    /// Returns the time from which the fault takes back the notes of deliveries. A slow disk has not synced them. A disk
+    /// that takes no writes has none, which matters only if the holder of the backlog's copy cannot tell them either.
     pub(crate) fn unsynced_since(&self, run: &Run) -> Ms {
         let at = self.fault.at;
-        let slow = run.hits.iter().find(|other| {
-            other.fault.kind == Kind::SlowDisk
-                && other.hosts == self.hosts
+        let lacks_notes = |disk: &Hit| match disk.fault.kind {
+            Kind::SlowDisk => self.fault.kind == Kind::PowerFailure,
+            Kind::FullDisk => self.fault.kind == Kind::Kill && disk.loses_holder(run),
+            _ => false,
+        };
+        let disk = run.hits.iter().find(|other| {
+            other.hosts == self.hosts
                 && (other.fault.at..=other.fault.end()).contains(&at)
+                && lacks_notes(other)
         });
-        match slow {
-            Some(slow) if self.fault.kind == Kind::PowerFailure => slow.fault.at,
-            _ => at,
-        }
+        disk.map_or(at, |disk| disk.fault.at)
     }
 
     /// Returns the undelivered items that the members may have had when they were hit.

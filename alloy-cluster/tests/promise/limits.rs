@@ -6,11 +6,12 @@ use super::run::Run;
 use super::schedule::Kind;
 
 /// The seed of a listed schedule, and the kind of fault that its limit rests on.
-const LIMITS: [(u64, Kind); 4] = [
+const LIMITS: [(u64, Kind); 5] = [
     (910_233, Kind::Split),
     (913_314, Kind::CutOff),
     (915_175, Kind::NoEndpoint),
     (915_277, Kind::Stall),
+    (918_000, Kind::LostNode),
 ];
 
 fn run_of(seed: u64) -> Run {
