@@ -157,9 +157,11 @@ impl Health {
         self.probe.has_failed = !is_answered && self.unable_since.is_some();
     }
 
-    /// Forgets the probe that will not be answered, because the logs are closed.
+    /// Forgets the probe that will not be answered, because the logs are closed. They may open for another address, so an
+    /// unable member tries again as soon as a probe passes.
     pub(super) fn forget_probe(&mut self) {
         self.probe.began = None;
+        self.probe.has_failed = self.unable_since.is_some();
     }
 
     pub(super) fn probe(&mut self, context: &mut Context) {
@@ -276,4 +278,27 @@ fn delay_of_others(context: &Context) -> Option<Duration> {
     }
     delays.sort_unstable();
     delays.get(delays.len() / 2).copied()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_probe_that_has_never_failed_ends_the_rest_only_after_the_logs_were_closed() {
+        for was_closed in [true, false] {
+            let now = Instant::now();
+            let mut health = Health {
+                unable_since: Some(now),
+                rest: REST_MIN,
+                ..Health::default()
+            };
+            if was_closed {
+                health.forget_probe();
+            }
+            health.probe.began = Some(now);
+            health.handle_probed(now, 0, true);
+            assert_eq!(health.inability().is_none(), was_closed);
+        }
+    }
 }
