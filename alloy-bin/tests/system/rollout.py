@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Staged rollouts of real agents: a wrong endpoint, restarts, an empty volume, the death of the first member, a revert,
-emptied files, and the switch for reloading.
+"""Staged rollouts of real agents: a wrong endpoint, a silent one, restarts, an empty volume, the death of the first member,
+a revert, emptied files, and the switch for reloading.
 
 docs/guides/roll-out-a-change.md, which walkthrough.py runs, has a good, a refused and a forced change.
 """
@@ -8,6 +8,7 @@ docs/guides/roll-out-a-change.md, which walkthrough.py runs, has a good, a refus
 import os
 import shutil
 import subprocess
+import time
 import urllib.error
 from concurrent.futures import ThreadPoolExecutor
 
@@ -24,6 +25,8 @@ class Site(Quiet):
 
     def do_POST(self) -> None:
         self.body()
+        if self.path == "/silent":
+            time.sleep(60)
         self.answer(204 if self.path == "/write" else 404)
 
 
@@ -132,6 +135,24 @@ def check_cluster() -> None:
     say("a revert has reached one member: only that one has loaded it")
 
 
+def check_silent_endpoint() -> None:
+    """The first member hands its backlog over before one of its requests has timed out."""
+    agents = cluster(["d", "e"], configuration())
+    for agent in agents:
+        agent.flags += STAGED
+    start(*agents)
+    members_agree(agents)
+    for agent in agents:
+        agent.write(configuration("/silent"))
+    wait_until("the trial fails", lambda: "a trial is repeated" in agents[0].said(), 150)
+    tried = [agent.name for agent in agents if "is tried here" in agent.said()]
+    if len(tried) != 1:
+        fail(f"{tried} have tried the silent endpoint")
+    for agent in agents:
+        agent.kill()
+    say("a silent endpoint: one member has tried it")
+
+
 def check_files() -> None:
     module = FOLDER / "module.alloy"
     module.write_text('declare "nothing" { }\n')
@@ -180,7 +201,8 @@ def check_switch() -> None:
 def test() -> None:
     serve(Site, SITE)
     with ThreadPoolExecutor() as pool:
-        for check in [pool.submit(check) for check in (check_cluster, check_files, check_switch)]:
+        checks = (check_cluster, check_silent_endpoint, check_files, check_switch)
+        for check in [pool.submit(check) for check in checks]:
             check.result()
 
 

@@ -278,6 +278,12 @@ impl Ownership {
         self.destinations().end_backlog_wait(member)
     }
 
+    /// Returns the components for whose endpoints this member has given up its work.
+    #[doc(hidden)]
+    pub fn failing_sinks(&self) -> BTreeSet<Arc<str>> {
+        self.destinations().failing_sinks()
+    }
+
     /// Returns the destination of an endpoint that has these names, the most specific first. Its state is in the folder of
     /// its WAL, and moves there from the folder of its component.
     #[doc(hidden)]

@@ -52,18 +52,20 @@ impl Trial {
     }
 
     pub(super) fn handle_reading(&mut self, now: Instant, reading: &Reading) {
-        let Some(text) = self.reported_trouble(reading).cloned() else {
+        let Some(text) = self.reported_trouble(reading) else {
             // A sink that hands its backlog to other members has no failing request either. Only a delivery shows that it works.
             self.trouble
                 .take_if(|trouble| trouble.delivered != Some(reading.delivered));
             return;
         };
         let is_waiting = reading.role == Role::Sink && reading.waiting > 0;
-        self.trouble = Some(Trouble {
-            since: self.trouble.as_ref().map_or(now, |known| known.since),
-            text,
-            delivered: is_waiting.then_some(reading.delivered),
+        // The first text has the cause, and later ones may only have its effects.
+        let trouble = self.trouble.get_or_insert_with(|| Trouble {
+            since: now,
+            text: text.clone(),
+            delivered: None,
         });
+        trouble.delivered = is_waiting.then_some(reading.delivered);
     }
 
     /// True if the component may still fail: it has just become unhealthy, or has not delivered yet.
