@@ -222,6 +222,26 @@ fn a_restart_of_the_name_at_another_address_is_accepted_at_once() {
 }
 
 #[test]
+fn packets_for_an_earlier_life_hide_no_member_from_a_node_that_joins() {
+    for seed in SEEDS {
+        let mut network = cluster(NetworkOptions::healthy(seed), 5);
+        let mut packets = Vec::new();
+        network.run_for(ms(5000), |network| {
+            packets.extend(network.last_packet_to("node-1").cloned());
+        });
+        packets.dedup();
+        network.start("node-1");
+        for packet in &packets {
+            network.inject("node-1", packet);
+        }
+        network.run_until("it has joined", ms(3000), |network| {
+            network.swim("node-1").is_joined()
+        });
+        assert_eq!(network.view("node-1").members().len(), 5, "seed {seed}");
+    }
+}
+
+#[test]
 fn garbage_changes_nothing() {
     use rand::{RngExt, SeedableRng};
     let mut random = rand::rngs::StdRng::seed_from_u64(7);

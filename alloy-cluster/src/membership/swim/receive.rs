@@ -182,11 +182,14 @@ impl Swim {
                 );
                 self.apply_about_me(others.iter().copied().filter(|member| *member.id() == me));
             }
-            self.known.note(&foca::Member::new(
-                source.clone(),
-                screened.header.src_incarnation,
-                State::Alive,
-            ));
+            // Foca ignores a packet for an earlier life. Its sender must remain news, or the full state would not add it.
+            if screened.header.dst == me || screened.header.message == Message::Announce {
+                self.known.note(&foca::Member::new(
+                    source.clone(),
+                    screened.header.src_incarnation,
+                    State::Alive,
+                ));
+            }
             // Errors have been counted or concern another life of this node. In both cases nothing
             // has been applied.
             let payload = screened.without_members(payload);
