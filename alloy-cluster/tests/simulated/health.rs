@@ -158,13 +158,16 @@ fn a_member_that_cannot_connect_to_anybody_gives_up_its_keys_to_members_that_it_
 
 #[test]
 fn a_member_that_hears_nobody_in_an_outage_keeps_its_keys() {
-    let mut world = World::new();
-    let usual = world.shares();
-    world.fails = |name, _| name == "a";
-    world.run(4, |_| {});
-    world.fails = |_, _| true;
-    world.loses = |_, to| to == "a";
-    world.run(40, |world| assert_eq!(world.shares(), usual));
+    // The outage reaches the others so much later, so their last reports show deliveries on time.
+    for seconds in [6, 8] {
+        let mut world = World::new();
+        let usual = world.shares();
+        world.fails = |name, _| name == "a";
+        world.run(seconds, |_| {});
+        world.fails = |_, _| true;
+        world.loses = |_, to| to == "a";
+        world.run(25, |world| assert_eq!(world.shares(), usual, "{seconds} s"));
+    }
 }
 
 #[test]
