@@ -576,5 +576,23 @@ def takeover(hit: Hit, timeline: Timeline) -> Delay:
         if other.begin > hit.begin - DETECTION_S
         for name in other.members
     }
-    wait_s = min(hit.end - hit.begin, BACKLOG_WAIT_S) if outages and len(gone) > 1 else 0
+    wait_s = 0.0
+    if outages and len(gone) > 1:
+        covered_s = hit.begin - oldest_undelivered(hit, outages[0], timeline.evidence)
+        wait_s = min(hit.end - hit.begin, BACKLOG_WAIT_S, 2 + 2 * covered_s)
     return Delay(hit.targets, hit.begin, hit.begin + wait_s + TAKEOVER_S)
+
+
+def oldest_undelivered(hit: Hit, outage: Hit, evidence: Evidence) -> float:
+    """Returns the time of the oldest scrape of an outage that the last report before a fault can have named."""
+    reported, stored_times = hit.begin - 1, evidence.stored_times()
+    if outage.kind == "answers lost":
+        return min(outage.begin - INTERVAL_S, reported)
+    oldest = reported
+    for target in ALL_TARGETS:
+        for answer in reversed(evidence.answers_of(target)):
+            # Nothing waits for the scrapes before one that is stored.
+            if stored_times.get(answer.number, math.inf) < reported:
+                break
+            oldest = min(oldest, answer.at)
+    return oldest
