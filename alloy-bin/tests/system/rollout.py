@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Staged rollouts of real agents: a wrong endpoint, a silent one, restarts, an empty volume, the death of the first member,
-a revert, emptied files, and the switch for reloading.
+"""Staged rollouts of real agents: a wrong endpoint, a silent one, one that hangs for a while, restarts, an empty volume, the
+death of the first member, a revert, emptied files, and the switch for reloading.
 
 docs/guides/roll-out-a-change.md, which walkthrough.py runs, has a good, a refused and a forced change.
 """
@@ -8,6 +8,7 @@ docs/guides/roll-out-a-change.md, which walkthrough.py runs, has a good, a refus
 import os
 import shutil
 import subprocess
+import threading
 import time
 import urllib.error
 from concurrent.futures import ThreadPoolExecutor
@@ -17,6 +18,7 @@ from lib.servers import Quiet, serve
 
 SITE = 2000
 STAGED = ["--config.staged-rollout", "--config.trial-time=15s"]
+HANG_ENDED = threading.Event()
 
 
 class Site(Quiet):
@@ -27,7 +29,9 @@ class Site(Quiet):
         self.body()
         if self.path == "/silent":
             time.sleep(60)
-        self.answer(204 if self.path == "/write" else 404)
+        if self.path == "/hanging":
+            HANG_ENDED.wait(60)
+        self.answer(204 if self.path in ("/write", "/hanging") else 404)
 
 
 def configuration(path: str = "/write", job: str = "a") -> str:
@@ -70,12 +74,17 @@ def is_ready(agent: Agent) -> bool:
         return False
 
 
-def check_cluster() -> None:
-    agents = cluster(["a", "b", "c"], configuration())
+def start_staged(*names: str) -> list[Agent]:
+    agents = cluster(list(names), configuration())
     for agent in agents:
         agent.flags += STAGED
     start(*agents)
     members_agree(agents)
+    return agents
+
+
+def check_cluster() -> None:
+    agents = start_staged("a", "b", "c")
     good, gate = running(agents[0]), f"doctor --wait=150s --expect={FOLDER}/a.alloy"
     expect(agents[0], gate, 0, "nothing is wrong")
 
@@ -137,11 +146,7 @@ def check_cluster() -> None:
 
 def check_silent_endpoint() -> None:
     """The first member hands its backlog over before one of its requests has timed out."""
-    agents = cluster(["d", "e"], configuration())
-    for agent in agents:
-        agent.flags += STAGED
-    start(*agents)
-    members_agree(agents)
+    agents = start_staged("d", "e")
     for agent in agents:
         agent.write(configuration("/silent"))
     wait_until("the trial fails", lambda: "a trial is repeated" in agents[0].said(), 150)
@@ -151,6 +156,25 @@ def check_silent_endpoint() -> None:
     for agent in agents:
         agent.kill()
     say("a silent endpoint: one member has tried it")
+
+
+def check_hanging_endpoint() -> None:
+    """The endpoint answers again after the first member has handed its backlog over."""
+    agents = start_staged("f", "g")
+
+    def times_said(words: str) -> int:
+        return sum(words in agent.said() for agent in agents)
+
+    for agent in agents:
+        agent.write(configuration("/hanging"))
+    wait_until("the backlog is handed over", lambda: times_said("adopted the WAL"), 90)
+    HANG_ENDED.set()
+    wait_until("both try the version", lambda: times_said("is tried here") == 2, 150)
+    if times_said("a trial is repeated"):
+        fail("the trial has failed, although the endpoint has answered again")
+    for agent in agents:
+        agent.kill()
+    say("an endpoint that hangs for a while: the first trial has passed")
 
 
 def check_files() -> None:
@@ -201,7 +225,13 @@ def check_switch() -> None:
 def test() -> None:
     serve(Site, SITE)
     with ThreadPoolExecutor() as pool:
-        checks = (check_cluster, check_silent_endpoint, check_files, check_switch)
+        checks = (
+            check_cluster,
+            check_silent_endpoint,
+            check_hanging_endpoint,
+            check_files,
+            check_switch,
+        )
         for check in [pool.submit(check) for check in checks]:
             check.result()
 

@@ -146,6 +146,19 @@ fn a_member_whose_records_fail_gives_up_its_keys_although_empty_requests_pass() 
 }
 
 #[test]
+fn a_member_counts_as_unanswered_only_without_its_keys_and_while_empty_requests_fail() {
+    let mut world = World::new();
+    let is_unanswered = |world: &World| world.outboxes[0].dispatcher().is_unanswered();
+    world.fails = |name, records| name == "a" && !records.is_empty();
+    world.run(5, |world| assert!(!is_unanswered(world)));
+    world.run(20, |_| {});
+    assert!(world.shares()[0] == 0 && !is_unanswered(&world));
+    world.fails = |name, _| name == "a";
+    world.run(3, |_| {});
+    assert!(is_unanswered(&world));
+}
+
+#[test]
 fn a_member_that_cannot_connect_to_anybody_gives_up_its_keys_to_members_that_it_hears() {
     let mut world = World::new();
     world.fails = |name, _| name == "a";

@@ -112,6 +112,13 @@ impl Health {
         }
     }
 
+    /// Returns true if this member has given up its work, and no empty request has passed since then or the last one has failed.
+    pub(super) fn is_unanswered(&self) -> bool {
+        let answered = self.probe.answered;
+        self.unable_since
+            .is_some_and(|since| answered.is_none_or(|at| at < since))
+    }
+
     /// Finds out whether the disk hangs. A record can wait for several slow syncs, so each that returns restarts the time.
     pub(super) fn watch_syncs(&mut self, now: Instant, wal: &dyn Wal, interval: Duration) {
         let (log, syncs) = (wal.watermarks(), wal.file_syncs());

@@ -396,6 +396,12 @@ impl Dispatcher {
         self.health.inability()
     }
 
+    /// Returns true if this member [cannot deliver](Inability::CannotDeliver), and the destination takes no empty request either.
+    #[doc(hidden)]
+    pub fn is_unanswered(&self) -> bool {
+        self.health.is_unanswered()
+    }
+
     /// Returns the state of delivery.
     pub fn status(&self) -> DeliveryStatus {
         let mut status = DeliveryStatus {

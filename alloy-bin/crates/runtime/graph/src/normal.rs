@@ -215,8 +215,15 @@ impl Normal {
         };
         // The trial covers only the time up to the last reading.
         let age = self.read_at.saturating_duration_since(self.loaded_at);
-        let is_open = self.histories.values().any(History::is_open);
-        (age >= length + EXTENSION_MAX || age >= length && !is_open).then_some(Verdict::Passed)
+        if age < length + EXTENSION_MAX {
+            let is_open = self.histories.values().any(History::is_open);
+            return (age >= length && !is_open).then_some(Verdict::Passed);
+        }
+        // Other members do the work meanwhile, so a silent endpoint gets the whole extension.
+        let silent = self.histories.iter().find(|(_, one)| one.awaits_answer());
+        Some(silent.map_or(Verdict::Passed, |(id, _)| {
+            Verdict::Doubtful(format!("{id}: the endpoint does not answer"))
+        }))
     }
 }
 

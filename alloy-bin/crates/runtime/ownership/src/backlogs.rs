@@ -180,6 +180,15 @@ impl Destinations {
         cores.iter().map(|core| core.component.clone()).collect()
     }
 
+    /// Returns the components with an endpoint that has not answered since this member gave up its work for it.
+    pub(super) fn unanswered_sinks(&self) -> BTreeSet<Arc<str>> {
+        let mut cores = self.cores();
+        cores.retain(|core| {
+            core.is_unable.load(Ordering::Relaxed) && lock(&core.dispatcher).is_unanswered()
+        });
+        cores.iter().map(|core| core.component.clone()).collect()
+    }
+
     /// Handles a message of another member.
     pub(super) fn deliver_backlogs(&self, message: &Incoming) {
         let core = lock(&self.by_channel).get(&message.channel).cloned();

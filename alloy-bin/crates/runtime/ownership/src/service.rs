@@ -278,10 +278,10 @@ impl Ownership {
         self.destinations().end_backlog_wait(member)
     }
 
-    /// Returns the components for whose endpoints this member has given up its work.
+    /// Returns the components with an endpoint that has not answered since this member gave up its work for it.
     #[doc(hidden)]
-    pub fn failing_sinks(&self) -> BTreeSet<Arc<str>> {
-        self.destinations().failing_sinks()
+    pub fn unanswered_sinks(&self) -> BTreeSet<Arc<str>> {
+        self.destinations().unanswered_sinks()
     }
 
     /// Returns the destination of an endpoint that has these names, the most specific first. Its state is in the folder of

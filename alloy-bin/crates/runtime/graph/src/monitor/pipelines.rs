@@ -12,9 +12,6 @@ use crate::node::{self, Node};
 use crate::normal::{Effect, Measure, Reading, Role};
 use crate::shown::references;
 
-const GIVEN_UP: &str =
-    "the endpoint has not taken this member's data in time, so other members deliver it";
-
 /// The components, each after those that it refers to. So a receiver comes before its senders.
 pub(crate) struct Pipelines(Vec<Place>);
 
@@ -109,15 +106,12 @@ impl Pipelines {
     /// Reads all components. `changed` are those that a reload has just started or given new arguments.
     pub(super) fn read(&self, ownership: &Ownership, changed: &BTreeSet<Arc<str>>) -> Vec<Reading> {
         let (keys, has_others) = (ownership.key_counts(), ownership.has_cluster());
-        let failing_sinks = ownership.failing_sinks();
+        let unanswered_sinks = ownership.unanswered_sinks();
         let mut readings: Vec<Reading> = Vec::with_capacity(self.0.len());
         for (index, place) in self.0.iter().enumerate() {
             let mut reading = read_own(&place.live);
             reading.role = self.role(index);
-            if failing_sinks.contains(&reading.id) {
-                // The other members take the backlog, so no request may have failed yet, or may be left to fail.
-                reading.delay.get_or_insert_with(|| GIVEN_UP.to_owned());
-            }
+            reading.is_unanswered = unanswered_sinks.contains(&reading.id);
             reading.is_connected = self.is_connected(index);
             reading.has_suppliers = !place.suppliers.is_empty();
             let is_idle = |sink: &usize| readings.get(*sink).is_some_and(|sink| sink.taken == 0);

@@ -159,7 +159,7 @@ impl History {
         let is_losing =
             self.collapsed_measures().contains(&Measure::Kept) || self.all_lost().is_some();
         let is_stuck = (*waiting > 0 || is_losing) && !self.has_succeeded(now, &Measure::Kept);
-        trouble.is_some() || delay.is_some() || is_stuck
+        trouble.is_some() || delay.is_some() || self.last.is_unanswered || is_stuck
     }
 
     pub(super) fn collapsed_measures(&self) -> Vec<Measure> {
@@ -215,6 +215,12 @@ impl History {
     pub(super) fn is_open(&self) -> bool {
         let trial = self.trial.as_ref();
         trial.is_some_and(|trial| trial.is_open(&self.last))
+    }
+
+    /// True if the component's trial fails unless its endpoint answers before the end.
+    pub(super) fn awaits_answer(&self) -> bool {
+        let trial = self.trial.as_ref();
+        trial.is_some_and(|trial| trial.awaits_answer(&self.last))
     }
 
     pub(super) fn failure(&self, now: Instant) -> Option<Failure> {

@@ -38,6 +38,8 @@ pub(crate) struct Reading {
     pub(crate) trouble: Option<String>,
     /// The reason why its endpoint takes no data.
     pub(crate) delay: Option<String>,
+    /// True if other members deliver its data, and its endpoint has not answered since. No request is left to fail then.
+    pub(crate) is_unanswered: bool,
     /// The items that it has delivered since its start, and those that wait for delivery.
     pub(crate) delivered: u64,
     pub(crate) waiting: u64,

@@ -368,6 +368,30 @@ fn the_outage_of_a_changed_sink_ends_with_a_delivery_and_not_with_the_handover_o
 }
 
 #[test]
+fn a_changed_sink_fails_only_if_its_endpoint_is_silent_until_the_end_of_the_extension() {
+    let doubtful = Verdict::Doubtful("it: the endpoint does not answer".to_owned());
+    // The seconds after the reload at which the silence ends and the verdict comes.
+    for (effect, was_silent, silent_until, decided_at, expected) in [
+        (Effect::Direct, false, 85, 85, doubtful),
+        (Effect::Direct, false, 35, 40, Verdict::Passed),
+        (Effect::Direct, false, 60, 65, Verdict::Passed),
+        (Effect::Direct, true, 85, 40, Verdict::Passed),
+        (Effect::Indirect, false, 85, 40, Verdict::Passed),
+    ] {
+        let mut bench = Bench::of_lines();
+        (bench.reading.role, bench.reading.is_unanswered) = (Role::Sink, was_silent);
+        bench.run(15, 1, 1);
+        bench.reload(Purpose::Change, effect);
+        for second in (5..=decided_at).step_by(5) {
+            assert_eq!(bench.verdict(), None);
+            bench.reading.is_unanswered = (20..=silent_until).contains(&second);
+            bench.run(5, 0, 0);
+        }
+        assert_eq!(bench.verdict(), Some(expected));
+    }
+}
+
+#[test]
 fn a_source_may_be_removed() {
     let mut bench = Bench::of_lines();
     bench.reading.role = Role::Source;

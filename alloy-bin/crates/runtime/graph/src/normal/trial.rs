@@ -70,7 +70,14 @@ impl Trial {
 
     /// True if the component may still fail: it has just become unhealthy, or has not delivered yet.
     pub(super) fn is_open(&self, reading: &Reading) -> bool {
-        self.trouble.is_some() || reading.waiting > 0 && self.has_not_delivered(reading)
+        self.trouble.is_some()
+            || self.awaits_answer(reading)
+            || reading.waiting > 0 && self.has_not_delivered(reading)
+    }
+
+    /// True if the sink has changed, and its endpoint no longer answers.
+    pub(super) fn awaits_answer(&self, reading: &Reading) -> bool {
+        reading.is_unanswered && self.effect == Effect::Direct && !self.was_failing
     }
 
     pub(super) fn failure(&self, now: Instant, history: &History) -> Option<Failure> {
