@@ -97,7 +97,7 @@ use ordinary_days::{OrdinaryDays, RareDays};
 use partial_outages::PartialOutages;
 use promise::budgets::Rules;
 use promise::checker::{self, Verdict};
-use promise::history::Ms;
+use promise::history::{Item, Ms};
 use promise::record::Record;
 use promise::schedule::{END, FAULTS_END, SOURCES_END, Schedule};
 use promise::seeds::Simulation;
@@ -243,6 +243,25 @@ fn a_member_whose_sync_hangs_hands_over_before_it_falls_silent() {
     world.run_until(35_000);
     assert!(world.trace.contains("does not return"));
     assert!(!world.trace.contains("a member is down"));
+}
+
+#[test]
+fn a_member_that_restarts_within_a_slot_takes_it_once() {
+    learn_offsets();
+    let slot = Item { key: 11, number: 7 };
+    // The kill comes just before the scrape, or before the successor has heard of it. The other member cannot stand in.
+    for (killed_at, is_caught_up) in [(37_390, true), (37_460, false)] {
+        let schedule = Schedule::parse(&format!(
+            "seed 32, 2 members
+             15000 to 41000 ms: Unlisted (0)
+             {killed_at} to 37560 ms: Kill (1)"
+        ));
+        let mut world = World::new(&schedule.unwrap());
+        world.run_until(40_000);
+        let scrapes = world.evidence.scrapes.iter().filter(|one| one.item == slot);
+        let are_caught_up = Vec::from_iter(scrapes.map(|one| one.step.at > killed_at));
+        assert_eq!(are_caught_up, [is_caught_up]);
+    }
 }
 
 #[test]

@@ -460,9 +460,10 @@ impl Scraper {
             reducer: reducer.clone().map(|reducer| (reducer, arrival)),
             stop: CancellationToken::new(),
         };
+        // After a crash, the successor's copy can lack the last slot that this member has taken.
         let done_ms = before
             .done_ms
-            .or_else(|| self.slot_of_last_run(key, &way.settings));
+            .max(self.slot_of_last_run(key, &way.settings));
         let done_ms =
             done_ms.map(|done_ms| done_ms.max(self.last_slots().remove(&key).unwrap_or(done_ms)));
         // A target that comes back after more than one slot begins like a new one.

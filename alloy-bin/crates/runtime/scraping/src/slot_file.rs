@@ -10,7 +10,7 @@
 //! The numbers are little-endian. An entry is overwritten in place by a plain write after each
 //! scrape whose samples are stored, and is never synced: it is exact after the death of the
 //! process. After power loss an entry may be too old, and its next slot is then taken twice, with
-//! the same time. In a cluster the other members know the correct slot, and are asked first.
+//! the same time. In a cluster the other members know a slot too, and the later one counts.
 //!
 //! The file's content is in memory too, so the entries of a tick share one write with those between them. Targets get
 //! their places in the order of their first scrapes, so those of one tick are usually close to each other.
