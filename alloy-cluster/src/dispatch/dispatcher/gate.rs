@@ -1,7 +1,7 @@
 //! [`Gate`]: the records of one log that the caller has read and not delivered. A record that may not be sent yet stays
 //! on the disk, and the records behind it go on.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
 use alloy_wal::Position;
 
@@ -119,6 +119,12 @@ impl Gate {
             }
             !is_delivered
         });
+    }
+
+    /// Stops reporting the sent records at these positions, which have turned out to be late. The log has to be read again.
+    pub(super) fn forget_sent(&mut self, late: &BTreeSet<Position>) {
+        self.sent
+            .retain(|entry| !late.contains(&entry.head.position));
     }
 
     pub(super) fn sent(&self) -> impl Iterator<Item = &Entry> {

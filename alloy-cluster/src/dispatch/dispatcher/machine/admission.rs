@@ -1,5 +1,7 @@
 //! Decides whether a record is sent now, waits for an older one, is late, or is a duplicate.
 
+use std::collections::BTreeSet;
+
 use alloy_wal::Position;
 
 use super::Dispatcher;
@@ -83,12 +85,17 @@ impl Dispatcher {
         for name in self.logs.keys().copied().collect::<Vec<LogName>>() {
             let mut is_outdated = false;
             let mut has_rival = false;
+            let mut late = BTreeSet::new();
             for entry in self.logs[&name]
                 .gate
                 .sent()
                 .filter(|entry| entry.head.is_shared)
             {
-                is_outdated |= self.order(name, entry) != Some(Order::Next);
+                let order = self.order(name, entry);
+                is_outdated |= order != Some(Order::Next);
+                if matches!(order, Some(Order::Late | Order::Duplicate)) {
+                    late.insert(entry.head.position);
+                }
                 has_rival |= self
                     .context
                     .backlogs
@@ -99,6 +106,8 @@ impl Dispatcher {
                 log.fall_behind();
             }
             if is_outdated {
+                // The pause waits for the running requests, and fresh data of other members must not wait with it.
+                log.gate.forget_sent(&late);
                 log.pause(&mut self.context, true);
             }
         }
@@ -132,5 +141,55 @@ impl Dispatcher {
             self.check_sent(name, &head);
         }
         (!waits).then_some(Order::Next)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::time::Instant;
+
+    use alloy_wal::{Log, Options, Start, Wal as _};
+
+    use super::*;
+    use crate::dispatch::dispatcher::types::{Flow, LogSettings, OpenLog};
+    use crate::timeouts::TICK;
+
+    #[test]
+    fn a_running_request_is_reported_without_its_records_that_have_become_late() {
+        let (folder, now) = (tempfile::tempdir().unwrap(), Instant::now());
+        let wal = Arc::new(Log::open(folder.path(), Options::default()).unwrap());
+        let consumer = wal.consumer("sender", Start::Oldest).unwrap();
+        let records = [(7, 100), (8, 100), (9, 100), (9, 300)];
+        let mut heads = Vec::new();
+        for (position, (key, stamp_ms)) in (0..).zip(records) {
+            wal.append_written(&[b"record"], stamp_ms).unwrap();
+            heads.push(RecordHead {
+                position,
+                stamp_ms,
+                flow: Flow { key, part: 0 },
+                is_shared: true,
+                is_read_again: false,
+            });
+        }
+        let mut dispatcher = Dispatcher::without_cluster(now);
+        let log = OpenLog { wal, consumer };
+        dispatcher.open(LogSettings::new(1 << 20), log, Vec::new(), Vec::new());
+        dispatcher.announce();
+        dispatcher.handle_indexed(LogName::Own, &heads, 4);
+        dispatcher.advance(now);
+        for head in &heads {
+            assert_eq!(dispatcher.admit(LogName::Own, head, None), Admission::Send);
+        }
+
+        for (key, delivered_ms) in [(7, 200), (8, 50), (9, 200)] {
+            let marks = &mut dispatcher.context.backlogs.marks;
+            marks.raise(key, delivered_ms, 0);
+        }
+        dispatcher.review_admissions();
+        dispatcher.advance(now + TICK);
+        assert!(!dispatcher.is_paused());
+        let reported = dispatcher.logs[&LogName::Own].backlog().unwrap();
+        assert_eq!(Vec::from_iter(reported.keys()), [(8, 100), (9, 300)]);
     }
 }
