@@ -175,6 +175,14 @@ impl World {
         }
     }
 
+    /// Adds the targets of a request to the backlog of a slow sender. Their samples can be stored already, if the member has
+    /// adopted them, so `note_hit` does not find them.
+    pub(crate) fn note_slow_request(&mut self, host: Host, targets: &BTreeSet<Key>) {
+        let mut hits = self.evidence.run(Stream::Samples).hits.iter_mut();
+        let slow = hits.rfind(|hit| hit.fault.kind == Kind::SlowSender && hit.hosts == [host]);
+        slow.unwrap().backlog_keys.extend(targets);
+    }
+
     pub(crate) fn look(&mut self) {
         let is_refused = self.news().any(|line| line.contains("so it is not ready"));
         for host in self.running() {

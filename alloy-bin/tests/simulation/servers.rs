@@ -9,6 +9,7 @@ use crate::network::SOURCES;
 use crate::promise::history::{Item, Ms, Process, Step};
 use crate::promise::run::{SLOW_ANSWER_MS, SLOW_SENDER_MS};
 use crate::promise::schedule::Kind;
+use crate::store::targets_of;
 use crate::wire::{Packet, PacketKind};
 use crate::world::{Event, Host, World};
 
@@ -131,6 +132,9 @@ impl World {
             false if is_slow => SLOW_ANSWER_MS,
             false => 2,
         };
+        if delay == SLOW_SENDER_MS && request.subject == "/samples" {
+            self.note_slow_request(host, &targets_of(&request.body));
+        }
         // A member gives up the request of a slow sender when its WAL has to pause.
         let is_given_up =
             delay == SLOW_SENDER_MS || self.evidence.given_up.contains(&(step.by, step.at));

@@ -103,8 +103,7 @@ impl Store {
 impl World {
     /// Counts a request to a distant store as parallel if its sender still waits for another one with the same target.
     pub(crate) fn note_request(&mut self, by: Process, body: &[u8], round_trip_ms: Ms) {
-        let targets =
-            BTreeSet::from_iter(decode(body).iter().flat_map(|sample| sample.series.target));
+        let targets = targets_of(body);
         let unanswered = &mut self.store.unanswered;
         unanswered.retain(|(answer_at, ..)| *answer_at > self.now);
         let mut own = unanswered.iter().filter(|(_, sender, _)| *sender == by);
@@ -193,4 +192,9 @@ fn decode(body: &[u8]) -> Vec<Sample> {
         }
     }
     samples
+}
+
+/// Returns the targets of the samples in a request.
+pub(crate) fn targets_of(body: &[u8]) -> BTreeSet<Key> {
+    BTreeSet::from_iter(decode(body).iter().flat_map(|sample| sample.series.target))
 }
