@@ -12,6 +12,7 @@ from .differences import Difference, Harm
 from .evidence import INTERVAL_S, TARGETS, Arrival, Evidence
 from .hits import Timeline
 from .limits import DELAY_S
+from .partition_limits import partition_limits
 
 
 @dataclasses.dataclass(frozen=True)
@@ -40,6 +41,7 @@ class Checker:
         for hit in timeline.hits:
             cause = f"{' '.join([hit.kind, *sorted(hit.members)])} at {hit.begin - evidence.begin:.1f} s"
             self.causes |= dict.fromkeys(budgets(hit, timeline), cause)
+            self.causes |= dict.fromkeys(partition_limits(hit, timeline), cause)
         self.budgets: dict[Harm, list[Budget]] = collections.defaultdict(list)
         for budget in sorted(self.causes, key=lambda budget: budget.end):
             self.budgets[budget.harm].append(budget)

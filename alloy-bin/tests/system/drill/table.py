@@ -13,6 +13,7 @@ RETURN = "… and returns from a stall or a cut-off"
 PAUSE = "A member's work pauses"
 NO_COPY = "A backlog is gone without a copy"
 SPLIT = "The network is split"
+LONE_SIDE = "… and a lone member then loses its network"
 MEETING = "The sides of a split meet"
 UNABLE_OWNER = "An owner cannot store, or does not know a target"
 NOBODY_WORKS = "… and no other member can work"
@@ -28,6 +29,7 @@ WORDS = {
     Harm.SCRAPE_LOST: ("scrapes", "lost"),
     Harm.SCRAPED_TWICE: ("scrapes", "stored twice"),
     Harm.SLOT_DOUBLED: ("scrapes", "stored twice"),
+    Harm.FALSE_DOWN: ("scrapes", "written falsely"),
     Harm.MARKER_LOST: ("markers", "lost"),
     Harm.FALSE_MARKER: ("markers", "written falsely"),
     Harm.LINE_REREAD: ("lines", "read again"),

@@ -1,0 +1,57 @@
+"""The budgets for what a member cannot know during a partition. Each needs its facts in the evidence."""
+
+import itertools
+from collections.abc import Iterator
+
+from . import table
+from .budgets import Budget, grant, items_in
+from .differences import Harm
+from .evidence import INTERVAL_S, LINE_S
+from .hits import ALL_TARGETS, Hit, Timeline
+from .limits import DETECTION_S, FLIGHT_S
+
+
+def partition_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    if hit.kind == "split":
+        yield from overtaken_markers(hit, timeline)
+    if hit.kind == "cut off":
+        yield from failed_scrapes(hit, timeline)
+        yield from lines_at_stop(hit, timeline)
+
+
+def overtaken_markers(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """The store has none of the scrapes with a series' marker, because the other side's scrape of that slot came first."""
+    evidence, cause = timeline.evidence, hit.cause(table.SPLIT)
+    for target in ALL_TARGETS:
+        answers = evidence.answers_of(target)
+        for last, after in itertools.pairwise(evidence.stored_answers_of(target)):
+            if (last.member in hit.members) == (after.member in hit.members):
+                continue
+            later = [one for one in answers if one.generation() > last.generation()]
+            witnesses = {one.member for one in answers if one.generation() == last.generation()}
+            ends = [next((one for one in later if one.member == name), None) for name in witnesses]
+            if any(ends) and not any(end and end.number in evidence.samples for end in ends):
+                only = frozenset({target})
+                yield grant(cause, Harm.MARKER_LOST, 1, after.at, after.at, targets=only)
+
+
+def failed_scrapes(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """A member that has reached a target since the others fell silent takes a later failure for that of the target."""
+    for alone in timeline.times_alone(*hit.members):
+        if abs(alone.end - hit.begin) <= FLIGHT_S:
+            reached = frozenset(
+                answer.target
+                for answer in timeline.evidence.answers
+                if answer.member in hit.members and alone.covers(answer.at)
+            )
+            slots = items_in(hit.end - hit.begin, INTERVAL_S)
+            yield grant(hit.cause(table.LONE_SIDE), Harm.FALSE_DOWN, slots, targets=reached)
+
+
+def lines_at_stop(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """A member that stops cannot wait to learn whether the others live. It sends the lines that it has read before it missed them."""
+    for leaving in timeline.during(hit.end, hit.end, "leaving"):
+        if leaving.members == hit.members:
+            first, last = hit.begin - FLIGHT_S, hit.begin + DETECTION_S
+            lines, cause = items_in(last - first, LINE_S), hit.cause(table.SPLIT)
+            yield grant(cause, Harm.LINE_REREAD, lines, first, last, members=hit.members)
