@@ -178,7 +178,7 @@ impl Log {
         let before = state.watermarks;
         state.free_passed();
         state.shrink_recent(&self.options);
-        state.staging.trim();
+        state.trim_staging();
         let mut seal = false;
         if let Some(max_age_ms) = self.options.max_age_ms {
             state.drop_aged(now_ms, max_age_ms);

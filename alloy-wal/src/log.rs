@@ -162,6 +162,11 @@ impl State {
         );
     }
 
+    /// Frees the memory for new records that was not needed since the last call.
+    pub(crate) fn trim_staging(&mut self) {
+        self.staging.trim(&self.recent);
+    }
+
     /// Closes the files of the durable segments that are no longer among the newest.
     pub(crate) fn close_old_files(&self, storage: &Arc<dyn Storage>) {
         let old = self.segments.iter().rev().skip(OPEN_SEGMENTS_MAX);

@@ -208,8 +208,10 @@ impl Staging {
 
     /// Frees the memory that was not needed since the last call. The capacity left over from the last write
     /// belongs to it: it keeps its whole chunk in memory, also after the records in it are gone.
-    pub(crate) fn trim(&mut self) {
-        if !std::mem::take(&mut self.has_written) {
+    ///
+    /// NOTE: While `recent` has these records, the chunk stays anyway. Without its capacity, each rare write would keep another one.
+    pub(crate) fn trim(&mut self, recent: &Recent) {
+        if !std::mem::take(&mut self.has_written) && recent.parts.is_empty() {
             self.room = BytesMut::new();
         }
         self.pool.trim();
@@ -393,13 +395,13 @@ mod tests {
     fn the_rest_of_a_chunk_is_kept_until_a_while_without_writes() {
         let mut staging = Staging::default();
         write(&mut staging);
-        staging.trim();
+        staging.trim(&Recent::default());
         let room = staging.room.capacity();
         assert!((1..CHUNK_BYTES).contains(&room), "{room}");
         write(&mut staging);
         assert!(staging.room.capacity() < room, "the next write uses it");
-        staging.trim();
-        staging.trim();
+        staging.trim(&Recent::default());
+        staging.trim(&Recent::default());
         assert_eq!(staging.room.capacity(), 0);
         write(&mut staging);
     }

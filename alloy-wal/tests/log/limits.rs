@@ -317,6 +317,29 @@ fn records_that_everybody_has_acknowledged_leave_the_memory() {
 }
 
 #[test]
+fn rare_records_share_their_memory_while_they_wait() {
+    let log = Log::open_on(Arc::new(FaultyStorage::new(1)), Options::default()).expect("opens");
+    log.consumer("one", Start::Oldest).expect("created");
+    for _ in 0..20 {
+        log.append(&[&[7; 100][..]], 0).expect("room");
+        log.sync().expect("the disk works");
+        for _ in 0..3 {
+            log.release(0).expect("the disk works");
+        }
+    }
+    let mut addresses = Vec::new();
+    for item in log.read(0, Read::default()).expect("readable") {
+        let Item::Record(record) = item else {
+            panic!("{item:?}");
+        };
+        addresses.push(record.payload.as_ptr() as usize);
+    }
+    assert_eq!(addresses.len(), 20);
+    let are_neighbours = |pair: &[usize]| pair[0].abs_diff(pair[1]) < 200;
+    assert!(addresses.windows(2).all(are_neighbours), "{addresses:?}");
+}
+
+#[test]
 fn max_bytes_alone_is_enough() {
     let open = |max_bytes| {
         Log::open_on(
