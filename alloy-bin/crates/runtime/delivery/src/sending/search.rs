@@ -135,6 +135,15 @@ impl<'a> Search<'a> {
 
     /// Sends the batch. `answer` is the last result of sending it whole. The records that are left go back to the lane.
     pub(crate) async fn run(mut self, answer: Option<Sent>) -> Result<(), Closing> {
+        let sent = self.send_batch(answer).await;
+        let rest = self.items.into_rest().await;
+        sent?;
+        self.lane.put_back(rest);
+        self.lane.hurry();
+        Ok(())
+    }
+
+    async fn send_batch(&mut self, answer: Option<Sent>) -> Result<(), Closing> {
         self.items.settle(&[]).await;
         self.sort_out();
         match answer {
@@ -145,10 +154,7 @@ impl<'a> Search<'a> {
             Some(Sent::Failed(failure)) => self.delivery.back_off(self.tries, &failure),
             _ => {}
         }
-        self.send_parts().await?;
-        self.lane.put_back(self.items.into_rest());
-        self.lane.hurry();
-        Ok(())
+        self.send_parts().await
     }
 
     /// Makes the first parts, so that the other items do not wait for culprits.

@@ -444,3 +444,31 @@ async fn a_delay_is_reported_beside_healthy_lanes_and_ends_when_no_record_waits(
     assert_eq!(outbox.log().lag_records, 0);
     sending.stop().await;
 }
+
+#[tokio::test]
+async fn a_stop_during_a_search_repeats_only_the_records_of_the_failing_target() {
+    let policy = Policy {
+        has_series: true,
+        ..Policy::default()
+    };
+    let (world, store, outbox) = start(policy).await;
+    store.fail_with(400, |samples| samples > 1);
+    store.refuse(|sample| (sample.metric == "failing").then_some((500, "")));
+    for (target, metric) in [(7, "failing"), (8, "beside"), (7, "behind")] {
+        let scrape = page(target, 1, &[metric], 1);
+        outbox.accept(&[scrape]).await.unwrap();
+    }
+    let stop = CancellationToken::new();
+    tokio::join!(outbox.run(stop.clone(), || Duration::ZERO), async {
+        wait_for_count(&outbox, |metrics| &metrics.sent_items, 2).await;
+        stop.cancel();
+    });
+    drop(outbox);
+
+    store.fail(|_| false);
+    store.refuse(|_| None);
+    let outbox = world.open().await;
+    send(&outbox).stop().await;
+    let stored = Vec::from_iter(store.stored().into_iter().map(|sample| sample.metric));
+    assert_eq!(stored, ["beside", "behind", "failing", "behind"]);
+}

@@ -1,5 +1,7 @@
-//! The items of some records, in one form for all protocols. Any of them can be made into a request. The records are
+//! The items of some records, in one form for all protocols. Any of them can be made into a request. The records of a source are
 //! acknowledged in their order, each when all its items are settled.
+
+use std::collections::HashSet;
 
 use crate::sending::delivery::Delivery;
 use crate::sending::lane::Pending;
@@ -169,16 +171,26 @@ impl<'a> Items<'a> {
         }
     }
 
-    /// Returns the records that are not acknowledged, without their settled items.
-    pub(super) fn into_rest(self) -> Vec<Pending> {
-        let mut rest = Vec::new();
+    /// Acknowledges the settled records that wait only for other sources, because a pause would send and count them again.
+    /// Returns the other records, without their settled items.
+    pub(super) async fn into_rest(self) -> Vec<Pending> {
+        let (mut rest, mut waiting) = (Vec::new(), HashSet::new());
         for mut record in self.records.into_iter().skip(self.acknowledged) {
+            let source = record.pending.piece.lane;
+            if record.unsettled == 0 && !waiting.contains(&source) {
+                self.delivery.done(&record.pending);
+                continue;
+            }
+            waiting.insert(source);
             let items = self.all[record.items.clone()].iter();
             let mut parts = record.parts(items.filter(|item| !item.is_settled), self.delivery);
             record.pending.is_intact = false;
             record.pending.set_content(parts.pop());
             rest.extend(parts.into_iter().map(|part| record.pending.part(part)));
             rest.push(record.pending);
+        }
+        if !rest.is_empty() {
+            self.delivery.endpoint_log.note().await;
         }
         rest
     }
