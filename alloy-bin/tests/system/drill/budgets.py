@@ -28,6 +28,8 @@ from .table import Cause
 RESENT_ITEMS = 512
 # The number of members that save the position of a shared file.
 POSITION_HOLDERS = 3
+# The time after a stall in which a member decides on no trace.
+STALL_DECISION_S = 5
 # A trace has two spans.
 SPAN_S = TRACE_S / 2
 # The traces that are under decision at a time.
@@ -221,7 +223,13 @@ def lost_volume(hit: Hit, timeline: Timeline) -> list[Budget]:
             event = table.NO_COPY
             begin, end = cut.begin - DECISION_WAIT_S - 1, cut.begin + FLIGHT_S
     harms = (Harm.SPAN_LOST, Harm.TRACE_INCOMPLETE)
-    return [grant(hit.cause(event), harm, traces, begin, end) for harm in harms]
+    found = [grant(hit.cause(event), harm, traces, begin, end) for harm in harms]
+    # After a stall, a member waits for the spans of the others before it decides.
+    for stall in timeline.during(hit.begin - STALL_DECISION_S, hit.begin, "stalled"):
+        if stall.members == hit.members:
+            begin, end = stall.begin - DECISION_WAIT_S - FLIGHT_S, stall.begin + FLIGHT_S
+            found += [grant(hit.cause(table.OVERLAP), harm, TRACES, begin, end) for harm in harms]
+    return found
 
 
 def stranded_backlog(hit: Hit, timeline: Timeline) -> list[Budget]:
@@ -341,10 +349,14 @@ def both_sides(hit: Hit, timeline: Timeline) -> list[Budget]:
 
 def overtaken_backlog(hit: Hit, timeline: Timeline) -> list[Budget]:
     """The scrapes that an outage keeps on either side have no copy on the other side, which may send newer ones first."""
-    if not timeline.during(hit.begin - TAKEOVER_S, hit.end, "endpoint away"):
+    outages = timeline.during(hit.begin - TAKEOVER_S, hit.end, "endpoint away")
+    if not outages:
         return []
-    cause, slots = hit.cause(table.SPLIT), items_in(hit.end - hit.begin, INTERVAL_S)
-    return [grant(cause, Harm.SCRAPE_LOST, slots, hit.begin, hit.end, needs_refusal=True)]
+    # Earlier scrapes are awaited for 2 s plus twice their age, so only those whose wait ends in the outage are lost.
+    waited_s = max(0, min(outages[-1].end, hit.end) - hit.begin - 2)
+    first = min(hit.begin, max(outages[0].begin, hit.begin - waited_s / 2))
+    cause, slots = hit.cause(table.SPLIT), items_in(hit.end - first, INTERVAL_S)
+    return [grant(cause, Harm.SCRAPE_LOST, slots, first, hit.end, needs_refusal=True)]
 
 
 def overtaken_first_scrapes(hit: Hit, timeline: Timeline) -> list[Budget]:
