@@ -16,6 +16,8 @@ UNABLE = ("full disk", "targets unlisted")
 ALL_TARGETS = frozenset(range(TARGETS))
 # The precision of the states that follow from several faults.
 STEP_S = 0.1
+# The default of `--cluster.rejoin-interval`.
+REJOIN_S = 15
 
 
 @dataclasses.dataclass(frozen=True)
@@ -42,6 +44,7 @@ class Timeline:
     def __init__(self, evidence: Evidence) -> None:
         self.evidence = evidence
         self.events = [self.until_launch(event) for event in evidence.events]
+        self.events = [self.until_meeting(event) for event in self.events]
         self.events += list(self.waits_for_discovery())
         # After such a stall of the machine, the members take each other for dead.
         self.events += [
@@ -111,6 +114,18 @@ class Timeline:
             if start.members == event.members and start.begin >= event.begin
         ]
         return dataclasses.replace(event, end=min(launches, default=math.inf))
+
+    def until_meeting(self, event: Event) -> Event:
+        """Lengthens a split in which all members have started. None knows the other side, so they meet at the next join."""
+        if event.kind != "split":
+            return event
+        starts = self.evidence.of("starting")
+        started = {name for one in starts if event.covers(one.begin) for name in one.members}
+        if not self.present(event.end) <= started:
+            return event
+        joins = [one.end for one in starts if one.end > event.end]
+        joins.append(event.end + REJOIN_S)
+        return dataclasses.replace(event, end=min(joins))
 
     def waits_for_discovery(self) -> Iterator[Event]:
         for start in self.evidence.of("starting"):
