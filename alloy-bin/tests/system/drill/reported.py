@@ -9,6 +9,7 @@ from .hits import FAILED, Timeline
 # A scrape has two samples of the page and five about itself. It can also have the padding and two markers.
 SCRAPE_SAMPLES_MIN, SCRAPE_SAMPLES_MAX = 7, 10
 SAMPLES = "prometheus.remote_write.store"
+DELTAS = "otelcol.exporter.prometheus.store"
 
 
 def differences(evidence: Evidence, timeline: Timeline) -> Iterator[Difference]:
@@ -16,9 +17,12 @@ def differences(evidence: Evidence, timeline: Timeline) -> Iterator[Difference]:
         lost = dict(report.lost)
         without_room = lost.pop((SAMPLES, "log_full"), 0)
         refused = lost.pop((SAMPLES, "out_of_order"), 0) + lost.pop((SAMPLES, "duplicate"), 0)
+        old_deltas = lost.pop((DELTAS, "not_convertible"), 0)
         for what, count, (least, most) in [
             ("samples without room", without_room, bounds_without_room(report, evidence, timeline)),
             ("refused samples", refused, bounds_of_refused(report, evidence, timeline)),
+            # A member cannot tell a repeated delta from one that is late.
+            ("old deltas", old_deltas, (0, sum(push.was_repeated for push, _ in evidence.deltas))),
             # The other endpoints refuse nothing, and the other sources wait.
             ("other items", sum(lost.values()), (0, 0)),
         ]:
