@@ -460,10 +460,12 @@ impl Scraper {
             reducer: reducer.clone().map(|reducer| (reducer, arrival)),
             stop: CancellationToken::new(),
         };
-        // After a crash, the successor's copy can lack the last slot that this member has taken.
-        let done_ms = before
-            .done_ms
-            .max(self.slot_of_last_run(key, &way.settings));
+        // After a crash, the successor's copy can lack the last slot that this member has taken. A saved slot in the future
+        // is from a wrong clock, and must not replace that of the cluster.
+        let saved_ms = self
+            .slot_of_last_run(key, &way.settings)
+            .filter(|slot_ms| before.done_ms.is_none() || *slot_ms <= crate::now_ms());
+        let done_ms = before.done_ms.max(saved_ms);
         let done_ms =
             done_ms.map(|done_ms| done_ms.max(self.last_slots().remove(&key).unwrap_or(done_ms)));
         // A target that comes back after more than one slot begins like a new one.
