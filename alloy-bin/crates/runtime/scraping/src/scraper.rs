@@ -290,11 +290,7 @@ impl Scraper {
                         stopped.push((key, self.end_if_removed(key, ended).await));
                     }
                 }
-                Some(flushed) = flushing.join_next() => for (key, ended) in flushed.unwrap_or_default() {
-                    self.moved.fetch_add(u64::from(self.is_listed(key)), Ordering::Relaxed);
-                    self.finish(key, ended).await;
-                    consume_budget().await;
-                },
+                Some(flushed) = flushing.join_next() => self.finish_all(flushed.unwrap_or_default()).await,
             }
         }
         targets.values().for_each(|running| running.run.stop());
@@ -548,10 +544,21 @@ impl Scraper {
         }
     }
 
+    /// Completes the stop of the targets of one flush.
+    async fn finish_all(&self, stopped: Vec<(u64, Option<Ended>)>) {
+        self.forget_slots(stopped.iter().map(|(key, _)| *key));
+        for (key, ended) in stopped {
+            self.moved
+                .fetch_add(u64::from(self.is_listed(key)), Ordering::Relaxed);
+            self.finish(key, ended).await;
+            consume_budget().await;
+        }
+    }
+
     /// Completes the stop of a target: ends its series if the target was removed permanently, and
     /// answers the shard.
     async fn finish(&self, key: u64, ended: Option<Ended>) {
-        self.forget(key);
+        self.withdraw_copy(key);
         let ended = self.end_if_removed(key, ended).await;
         if let Some(slot_ms) = ended.as_ref().and_then(|ended| ended.last_slot_ms)
             && self.is_listed(key)
@@ -590,8 +597,8 @@ impl Scraper {
             .stopped(key, Some(encode(slot_ms, &series.unwrap_or_default())));
     }
 
-    /// Removes the slot and the copy of a target that has stopped here.
-    fn forget(&self, key: u64) {
+    /// Removes the copy of a target that has stopped here.
+    fn withdraw_copy(&self, key: u64) {
         // The successor ends the series if this member fails while their markers wait.
         let has_markers = self
             .removals
@@ -602,8 +609,15 @@ impl Scraper {
         {
             copies.withdraw(key);
         }
+    }
+
+    /// Removes the saved slots of targets that have stopped here. Each call can start a thread, so it takes all of them.
+    fn forget_slots(&self, keys: impl ExactSizeIterator<Item = u64>) {
+        if keys.len() == 0 {
+            return;
+        }
         // Targets also stop because the disk hangs.
-        if let Err(error) = long_work(|| self.slots.forget(key)) {
+        if let Err(error) = long_work(|| self.slots.forget_all(keys)) {
             tracing::debug!(component_id = &*self.id, %error, "cannot forget a slot");
         }
     }

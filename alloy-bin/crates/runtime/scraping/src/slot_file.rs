@@ -111,23 +111,34 @@ impl SlotFile {
                 changed.push(place);
             }
         }
-        changed.sort_unstable();
-        let mut result = Ok(());
-        for run in changed.chunk_by(|one, next| next - one <= DISTANCE_MAX) {
-            result = result.and(self.write(&places, run[0]..=run[run.len() - 1]));
-        }
-        result
+        self.write_changed(&places, changed)
     }
 
     /// Frees the entry of a target that was removed or that another member scrapes now.
     pub fn forget(&self, key: u64) -> io::Result<()> {
-        let mut places = self.places();
-        let Some(place) = places.of.remove(&key) else {
-            return Ok(());
-        };
-        places.free.push(place);
-        places.entries[place] = [0; ENTRY_BYTES];
-        self.write(&places, place..=place)
+        self.forget_all([key])
+    }
+
+    /// Does the same for several targets.
+    pub(crate) fn forget_all(&self, keys: impl IntoIterator<Item = u64>) -> io::Result<()> {
+        let (mut places, mut changed) = (self.places(), Vec::new());
+        for key in keys {
+            if let Some(place) = places.of.remove(&key) {
+                places.free.push(place);
+                places.entries[place] = [0; ENTRY_BYTES];
+                changed.push(place);
+            }
+        }
+        self.write_changed(&places, changed)
+    }
+
+    fn write_changed(&self, places: &Places, mut changed: Vec<usize>) -> io::Result<()> {
+        changed.sort_unstable();
+        let mut result = Ok(());
+        for run in changed.chunk_by(|one, next| next - one <= DISTANCE_MAX) {
+            result = result.and(self.write(places, run[0]..=run[run.len() - 1]));
+        }
+        result
     }
 
     fn write(&self, places: &Places, range: RangeInclusive<usize>) -> io::Result<()> {
@@ -281,6 +292,17 @@ mod tests {
         second.note_all([(1, 30), (6, 36)]).unwrap();
         let third = SlotFile::open(folder.path(), 100, LONG).unwrap();
         assert_eq!([5, 6].map(|key| third.last_life(key)), [Some(25), Some(36)]);
+    }
+
+    #[test]
+    fn targets_that_are_forgotten_together_leave_those_between_them() {
+        let folder = tempfile::tempdir().unwrap();
+        let first = SlotFile::open(folder.path(), 0, LONG).unwrap();
+        first.note_all((1..=1000).map(|key| (key, 10))).unwrap();
+        first.forget_all([900, 5, 2, 5, 2000]).unwrap();
+        let second = SlotFile::open(folder.path(), 100, LONG).unwrap();
+        let forgotten = (1..=1000).filter(|key| second.last_life(*key).is_none());
+        assert_eq!(Vec::from_iter(forgotten), [2, 5, 900]);
     }
 
     #[test]

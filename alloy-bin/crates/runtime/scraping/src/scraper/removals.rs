@@ -154,7 +154,7 @@ impl Removals {
                 .offer(scraper, removal.lane, removal.markers)
                 .await;
         }
-        scraper.forget(key);
+        scraper.withdraw_copy(key);
     }
 
     async fn ask(&self, keys: &[u64]) -> Vec<Listing> {

@@ -46,7 +46,7 @@ impl Successors {
         for (key, _) in &replaced {
             targets[key].run.stop();
         }
-        for (key, successor) in replaced {
+        for &(key, successor) in &replaced {
             let Some(running) = targets.remove(&key) else {
                 continue;
             };
@@ -57,8 +57,9 @@ impl Successors {
                     .await
                     .map(|ended| (successor, ended.for_successor())),
             );
-            scraper.forget(key);
+            scraper.withdraw_copy(key);
         }
+        scraper.forget_slots(replaced.iter().map(|(key, _)| *key));
     }
 
     /// Returns the state with which a target starts, if it replaces another one.
