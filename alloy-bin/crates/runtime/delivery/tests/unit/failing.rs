@@ -461,6 +461,11 @@ async fn a_stop_during_a_search_repeats_only_the_records_of_the_failing_target()
     let stop = CancellationToken::new();
     tokio::join!(outbox.run(stop.clone(), || Duration::ZERO), async {
         wait_for_count(&outbox, |metrics| &metrics.sent_items, 2).await;
+        // A kill would leave the search no time for this.
+        eventually("the other target's record is acknowledged", async || {
+            (outbox.log().lag_records == 2).then_some(())
+        })
+        .await;
         stop.cancel();
     });
     drop(outbox);

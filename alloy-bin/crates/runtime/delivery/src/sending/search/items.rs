@@ -1,7 +1,7 @@
 //! The items of some records, in one form for all protocols. Any of them can be made into a request. The records of a source are
 //! acknowledged in their order, each when all its items are settled.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, VecDeque};
 
 use crate::sending::delivery::Delivery;
 use crate::sending::lane::Pending;
@@ -44,8 +44,8 @@ pub(super) struct Items<'a> {
     delivery: &'a Delivery,
     pub(super) all: Vec<Item>,
     records: Vec<Record>,
-    /// The number of records that are acknowledged.
-    acknowledged: usize,
+    /// The indexes of each source's records that are not acknowledged.
+    waiting: BTreeMap<u64, VecDeque<usize>>,
 }
 
 struct Record {
@@ -71,7 +71,7 @@ impl<'a> Items<'a> {
             delivery,
             all: Vec::new(),
             records: Vec::new(),
-            acknowledged: 0,
+            waiting: BTreeMap::new(),
         }
     }
 
@@ -106,6 +106,8 @@ impl<'a> Items<'a> {
                 points.iter_mut().for_each(|point| point.moment = moment);
             }
         }
+        let waiting = self.waiting.entry(pending.piece.lane).or_default();
+        waiting.push_back(self.records.len());
         self.records.push(Record {
             pending,
             items: self.all.len()..self.all.len() + items.len(),
@@ -149,17 +151,25 @@ impl<'a> Items<'a> {
             self.all[*id].is_settled = true;
             self.records[self.all[*id].record as usize].unsettled -= 1;
         }
-        let before = self.acknowledged;
-        while let Some(record) = self.records.get_mut(self.acknowledged)
-            && record.unsettled == 0
-        {
-            self.delivery.done(&record.pending);
-            record.pending.set_content(None);
-            record.pending._room = None;
-            record.content = None;
-            self.acknowledged += 1;
-        }
-        if self.acknowledged > before {
+        self.acknowledge().await;
+    }
+
+    /// Acknowledges the settled records at the front of each source. If they waited for other sources, a pause or a kill
+    /// would send and count them again.
+    async fn acknowledge(&mut self) {
+        let mut has_acknowledged = false;
+        self.waiting.retain(|_, waiting| {
+            while let Some(index) = waiting.pop_front_if(|at| self.records[*at].unsettled == 0) {
+                let record = &mut self.records[index];
+                self.delivery.done(&record.pending);
+                record.pending.set_content(None);
+                record.pending._room = None;
+                record.content = None;
+                has_acknowledged = true;
+            }
+            !waiting.is_empty()
+        });
+        if has_acknowledged {
             self.delivery.endpoint_log.note().await;
         }
     }
@@ -171,26 +181,21 @@ impl<'a> Items<'a> {
         }
     }
 
-    /// Acknowledges the settled records that wait only for other sources, because a pause would send and count them again.
-    /// Returns the other records, without their settled items.
-    pub(super) async fn into_rest(self) -> Vec<Pending> {
-        let (mut rest, mut waiting) = (Vec::new(), HashSet::new());
-        for mut record in self.records.into_iter().skip(self.acknowledged) {
-            let source = record.pending.piece.lane;
-            if record.unsettled == 0 && !waiting.contains(&source) {
-                self.delivery.done(&record.pending);
+    /// Returns the records that are not acknowledged, without their settled items.
+    pub(super) async fn into_rest(mut self) -> Vec<Pending> {
+        self.acknowledge().await;
+        let mut rest = Vec::new();
+        for (index, mut record) in self.records.into_iter().enumerate() {
+            let waiting = self.waiting.get(&record.pending.piece.lane);
+            if waiting.is_none_or(|waiting| index < waiting[0]) {
                 continue;
             }
-            waiting.insert(source);
             let items = self.all[record.items.clone()].iter();
             let mut parts = record.parts(items.filter(|item| !item.is_settled), self.delivery);
             record.pending.is_intact = false;
             record.pending.set_content(parts.pop());
             rest.extend(parts.into_iter().map(|part| record.pending.part(part)));
             rest.push(record.pending);
-        }
-        if !rest.is_empty() {
-            self.delivery.endpoint_log.note().await;
         }
         rest
     }
