@@ -64,6 +64,7 @@ use self::updates::{Current, is_same, lock};
 use self::waiting_markers::WaitingMarkers;
 use crate::reducer::{Arrival, Reducer};
 use crate::scrape_loop::{Run, ScrapeLoop};
+use crate::slot_file::last_taken;
 use crate::slots::Slots;
 use crate::target::Setup;
 use crate::{Before, Ended, Fetcher, ScrapeMetrics, Series, Settings, SlotFile, Spec};
@@ -456,12 +457,8 @@ impl Scraper {
             reducer: reducer.clone().map(|reducer| (reducer, arrival)),
             stop: CancellationToken::new(),
         };
-        // After a crash, the successor's copy can lack the last slot that this member has taken. A saved slot in the future
-        // is from a wrong clock, and must not replace that of the cluster.
-        let saved_ms = self
-            .slot_of_last_run(key, &way.settings)
-            .filter(|slot_ms| before.done_ms.is_none() || *slot_ms <= crate::now_ms());
-        let done_ms = before.done_ms.max(saved_ms);
+        let saved_ms = self.slot_of_last_run(key, &way.settings);
+        let done_ms = last_taken(before.done_ms, saved_ms, crate::now_ms());
         let done_ms =
             done_ms.map(|done_ms| done_ms.max(self.last_slots().remove(&key).unwrap_or(done_ms)));
         // A target that comes back after more than one slot begins like a new one.
