@@ -30,10 +30,12 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 /// allocated, so an agent that has little to do would keep what it needed before, some 10 MiB.
 pub(crate) fn keep_small() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
-    fix_glibc_thresholds();
+    configure_glibc();
     let look = || loop {
         std::thread::sleep(LOOK_INTERVAL);
         decay();
+        #[cfg(all(target_os = "linux", target_env = "gnu"))]
+        trim_glibc();
     };
     // Without the thread, the agent only needs more memory.
     let _ = std::thread::Builder::new()
@@ -41,21 +43,37 @@ pub(crate) fn keep_small() {
         .spawn(look);
 }
 
-/// Makes glibc give freed memory back from 1 MiB on, too. C libraries such as zstd allocate there, and by default each thread
-/// keeps as much as its largest buffer has had.
+/// Makes glibc give freed memory back from 1 MiB on, too, and use one arena. Only C libraries such as zstd allocate there. By
+/// default each thread gets an arena, which keeps as much as its largest buffer has had.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[allow(unsafe_code)]
-fn fix_glibc_thresholds() {
+fn configure_glibc() {
     const M_TRIM_THRESHOLD: c_int = -1;
     const M_MMAP_THRESHOLD: c_int = -3;
+    const M_ARENA_MAX: c_int = -8;
     unsafe extern "C" {
         fn mallopt(parameter: c_int, value: c_int) -> c_int;
     }
-    for threshold in [M_TRIM_THRESHOLD, M_MMAP_THRESHOLD] {
+    for (parameter, value) in [
+        (M_TRIM_THRESHOLD, 1 << 20),
+        (M_MMAP_THRESHOLD, 1 << 20),
+        (M_ARENA_MAX, 1),
+    ] {
         // SAFETY: this is the signature in glibc's manual, and the function refuses invalid numbers. It must not run beside
         // other threads, and `main` calls it before it starts any.
-        unsafe { mallopt(threshold, 1 << 20) };
+        unsafe { mallopt(parameter, value) };
     }
+}
+
+/// Gives the free pages of glibc's arena back, also those below a buffer that is in use.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+#[allow(unsafe_code)]
+fn trim_glibc() {
+    unsafe extern "C" {
+        fn malloc_trim(kept_bytes: usize) -> c_int;
+    }
+    // SAFETY: this is the signature in glibc's manual. The function locks the arena, and changes only free memory.
+    unsafe { malloc_trim(0) };
 }
 
 /// Gives the memory back that was freed longer ago than the settings say.
