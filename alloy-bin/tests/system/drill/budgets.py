@@ -53,8 +53,12 @@ class Budget:
     needs_refusal: bool = False
     # One side of a split, if the item has to come from both.
     side: frozenset[str] | None = None
+    # If set, no member but these may have got the item, because that one could have delivered it.
+    only: frozenset[str] | None = None
 
     def covers(self, difference: Difference) -> bool:
+        if self.only and any(step.member not in self.only for step in difference.steps):
+            return False
         if self.side and len({step.member in self.side for step in difference.steps}) < 2:
             return False
         if self.needs_refusal and not difference.is_refused:
@@ -405,8 +409,10 @@ def full_disk(hit: Hit, timeline: Timeline) -> list[Budget]:
     idle_s = sum(min(hit.end, other.end) - max(hit.begin, other.begin) for other in idle)
     scrapes = items_in(len(attempts(hit, timeline)) * REFUSING_S + idle_s, INTERVAL_S)
     cause = hit.cause(table.UNABLE_OWNER)
+    lost = grant(cause, Harm.SCRAPE_LOST, scrapes, hit.begin, hit.end + 1, members=hit.members)
+    full = [other.members for other in timeline.during(hit.begin, hit.end, "full disk")]
     return [
-        grant(cause, Harm.SCRAPE_LOST, scrapes, hit.begin, hit.end + 1, members=hit.members),
+        dataclasses.replace(lost, only=hit.members.union(*full)),
         grant(cause, Harm.MARKER_LOST, 1, hit.begin, hit.end + 1, members=hit.members),
         *slots_behind_full_disk(hit, timeline),
         *kept_behind_full_disk(hit, timeline),
