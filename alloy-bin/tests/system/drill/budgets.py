@@ -228,6 +228,9 @@ def lost_volume(hit: Hit, timeline: Timeline) -> list[Budget]:
             begin, end = cut.begin - DECISION_WAIT_S - 1, cut.begin + FLIGHT_S
     harms = (Harm.SPAN_LOST, Harm.TRACE_INCOMPLETE)
     found = [grant(hit.cause(event), harm, traces, begin, end) for harm in harms]
+    # Without its volume, a member knows as little of its last slot as any other successor.
+    dies, killed = hit.cause(table.DEATH), hit.begin + FLIGHT_S
+    found.append(grant(dies, Harm.SLOT_REPEATED, 1, hit.begin - 1, killed, members=hit.members))
     # After a stall, a member waits for the spans of the others before it decides.
     for stall in timeline.during(hit.begin - STALL_DECISION_S, hit.begin, "stalled"):
         if stall.members == hit.members:

@@ -29,6 +29,7 @@ WORDS = {
     Harm.SCRAPE_LOST: ("scrapes", "lost"),
     Harm.SCRAPED_TWICE: ("scrapes", "stored twice"),
     Harm.SLOT_DOUBLED: ("scrapes", "stored twice"),
+    Harm.SLOT_REPEATED: ("scrapes", "stored twice"),
     Harm.FALSE_DOWN: ("scrapes", "written falsely"),
     Harm.MARKER_LOST: ("markers", "lost"),
     Harm.FALSE_MARKER: ("markers", "written falsely"),
