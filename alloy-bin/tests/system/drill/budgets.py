@@ -410,13 +410,14 @@ def full_disk(hit: Hit, timeline: Timeline) -> list[Budget]:
     """Scrapes find no room until another member takes over."""
     idle = timeline.during(hit.begin, hit.end, "nobody can work")
     idle_s = sum(min(hit.end, other.end) - max(hit.begin, other.begin) for other in idle)
-    scrapes = items_in(len(attempts(hit, timeline)) * REFUSING_S + idle_s, INTERVAL_S)
+    starts = len(attempts(hit, timeline))
+    scrapes = items_in(starts * REFUSING_S + idle_s, INTERVAL_S)
     cause = hit.cause(table.UNABLE_OWNER)
     lost = grant(cause, Harm.SCRAPE_LOST, scrapes, hit.begin, hit.end + 1, members=hit.members)
     full = [other.members for other in timeline.during(hit.begin, hit.end, "full disk")]
     return [
         dataclasses.replace(lost, only=hit.members.union(*full)),
-        grant(cause, Harm.MARKER_LOST, 1, hit.begin, hit.end + 1, members=hit.members),
+        grant(cause, Harm.MARKER_LOST, starts, hit.begin, hit.end + 1, members=hit.members),
         *slots_behind_full_disk(hit, timeline),
         *kept_behind_full_disk(hit, timeline),
         *counts_behind_full_disk(hit, timeline),
