@@ -18,8 +18,6 @@ pub(super) struct SharedTarget {
     keeper: Keeper,
     /// The begin of the last successful scrape.
     reached: Option<Instant>,
-    /// True unless the last scrape has succeeded.
-    has_failed: bool,
     /// True if the member was cut off when the running scrape began, and had not reached the target since.
     began_blind: bool,
     /// True if other members have probably scraped the target since the last success here.
@@ -40,7 +38,6 @@ impl SharedTarget {
             key,
             keeper,
             reached: None,
-            has_failed: true,
             began_blind: false,
             was_replaced: false,
         }
@@ -90,17 +87,16 @@ impl SharedTarget {
         let is_usual =
             !self.was_replaced && !self.keeper.is_cut_off_from_several() && self.may_act();
         if is_usual {
-            (self.has_failed, self.reached) = (false, Some(started));
+            self.reached = Some(started);
         }
         is_usual
     }
 
     /// Checks a success. A scrape that has waited for the network is left to the members that had the target meanwhile, if
-    /// they are heard again.
+    /// they are heard again. Any other is written, because the others may not have noticed a short silence.
     pub(super) fn check_success(&mut self, started: Instant) -> Result<(), Discard> {
-        let was_unreachable =
-            std::mem::take(&mut self.has_failed) || started.elapsed() >= RETRANSMISSION_TIME;
-        if self.was_replaced && was_unreachable && self.began_blind && !self.is_blind() {
+        let has_waited = started.elapsed() >= RETRANSMISSION_TIME;
+        if self.was_replaced && has_waited && self.began_blind && !self.is_blind() {
             return Err(Discard::Skip);
         }
         self.reached = Some(started);
@@ -112,8 +108,7 @@ impl SharedTarget {
     }
 
     /// Checks a failure that follows one that was written.
-    pub(super) fn check_repeated_failure(&mut self, started: Instant) -> Result<(), Discard> {
-        self.has_failed = true;
+    pub(super) fn check_repeated_failure(&self, started: Instant) -> Result<(), Discard> {
         if self.may_act() && !self.keeper.was_stalled(started) {
             Ok(())
         } else {

@@ -1,6 +1,7 @@
 //! Tests of a target that members of a cluster share: its lane, and what a stalled or cut-off member writes.
 
 use super::*;
+use crate::shared_target::{Discard, SharedTarget};
 use alloy_formats::telemetry::shared_lane;
 use alloy_ownership::{self as ownership, ClusterFlags, Joined, Ownership, Shard, Sharing, Turn};
 use alloy_testing::wait::until_async;
@@ -158,9 +159,9 @@ async fn a_member_that_hears_nobody_writes_failures_only_for_a_target_that_it_ha
     .await;
 }
 
-#[tokio::test]
-async fn a_member_that_was_cut_off_from_several_makes_up_for_no_slot() {
-    let (world, others) = (World::new().await, CancellationToken::new());
+/// Returns the shard and the address of a member that acts on the target, after two others have fallen silent.
+async fn cut_off_from_several(world: &World) -> (Shard, String) {
+    let others = CancellationToken::new();
     let me = member("me", Vec::new(), &CancellationToken::new()).await;
     let shard = me.shard("test", Sharing::Clustered);
     shard.set_keys(vec![(world.spec.key, "target")]);
@@ -176,6 +177,28 @@ async fn a_member_that_was_cut_off_from_several_makes_up_for_no_slot() {
         shard.keeper().is_cut_off_from_several()
     })
     .await;
+    (shard, address)
+}
+
+#[tokio::test]
+async fn the_end_of_a_silence_discards_only_a_page_that_has_waited_for_the_network() {
+    let world = World::new().await;
+    let (shard, address) = cut_off_from_several(&world).await;
+    let [mut quick, mut slow] = [(); 2].map(|()| SharedTarget::new(world.spec.key, shard.keeper()));
+    quick.begin();
+    slow.begin();
+    member("three", vec![address], &CancellationToken::new()).await;
+    until_async("it hears a member", [], || !quick.is_cut_off()).await;
+    let now = std::time::Instant::now();
+    assert!(!matches!(quick.check_success(now), Err(Discard::Skip)));
+    let result = slow.check_success(now - Duration::from_secs(1));
+    assert!(matches!(result, Err(Discard::Skip)));
+}
+
+#[tokio::test]
+async fn a_member_that_was_cut_off_from_several_makes_up_for_no_slot() {
+    let world = World::new().await;
+    let (shard, _) = cut_off_from_several(&world).await;
     let living = begin(&world, &shard, world.recorder.clone());
     until_async("a result", [], || !ups(&world).is_empty()).await;
     let stopped_ms = now_ms();
