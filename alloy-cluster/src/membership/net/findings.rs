@@ -10,6 +10,9 @@ use crate::membership::{ClusterEvent, PeerProblem, ProblemKind};
 
 /// Time after which a fault that is not found again has ended. Checks repeat every 10 s.
 const MEMORY: Duration = Duration::from_secs(35);
+/// Time that the packets get which a suspicion of blocked UDP sends. A node that continues after a stall answers several
+/// checks at once, before any packet.
+const PACKET_PATIENCE: Duration = Duration::from_millis(500);
 /// Largest number of faults. If this node is the one that is cut off or whose clock is off, a few
 /// of them show it.
 const FINDINGS_MAX: usize = 8;
@@ -30,6 +33,10 @@ impl Findings {
     pub(crate) fn find(&mut self, now: Instant, problem: PeerProblem) -> Option<ClusterEvent> {
         let key = (problem.address, problem.kind.as_str());
         if let Some(finding) = self.found.get_mut(&key) {
+            let is_early = now < finding.at + PACKET_PATIENCE;
+            if is_early && !finding.is_reported && problem.kind == ProblemKind::PacketsBlocked {
+                return None;
+            }
             finding.at = now;
             finding.problem = problem.clone();
             let was_reported = std::mem::replace(&mut finding.is_reported, true);
@@ -112,8 +119,11 @@ mod tests {
             None,
             "it was chance"
         );
+        let (first, start) = (start, start + PACKET_PATIENCE);
         for problem in [&one, &other] {
-            findings.find(start, problem.clone());
+            findings.find(first, problem.clone());
+            let told = findings.find(first + PACKET_PATIENCE / 2, problem.clone());
+            assert_eq!(told, None, "the packets may be under way");
             let told = findings.find(start, problem.clone());
             assert_eq!(told, Some(ClusterEvent::Problem(problem.clone())));
             assert_eq!(
