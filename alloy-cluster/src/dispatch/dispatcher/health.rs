@@ -61,7 +61,7 @@ pub(super) struct Health {
     /// member is unable, `stuck_for` is the time for which no other has delivered.
     lowest: Duration,
     stuck_for: Duration,
-    /// The highest value of `overdue`, which fades.
+    /// The longest time by which a record of the member's own log was overdue, which fades.
     delay: Duration,
     on_time_ms: u64,
     /// True if that time is the one of an empty request.
@@ -178,15 +178,18 @@ impl Health {
         }
     }
 
-    /// Takes the time by which the oldest record is overdue that waits for nothing but the destination.
-    pub(super) fn advance(&mut self, context: &mut Context, overdue: Duration) {
+    /// Takes the time by which the oldest record is overdue that waits for nothing but the destination, in all logs and in
+    /// the member's own.
+    pub(super) fn advance(&mut self, context: &mut Context, overdue: Duration, own: Duration) {
         let now = context.now;
         // A step of the clock, a stall or an adopted log raises the age at once.
         let has_jumped = overdue > self.overdue + ANSWER_TIMEOUT;
         let overdue = overdue.max(self.jobs_failing_for);
         let elapsed = now - self.looked_at.replace(now).unwrap_or(now);
         let fading = 0.5_f64.powf(elapsed.div_duration_f64(DELAY_HALF_LIFE));
-        self.delay = self.delay.mul_f64(fading).max(overdue.min(ANSWER_TIMEOUT));
+        // Adopted records have aged on another member. As a delay, they would keep the next late member from giving up.
+        let delay = own.max(self.jobs_failing_for).min(ANSWER_TIMEOUT);
+        self.delay = self.delay.mul_f64(fading).max(delay);
         self.overdue = overdue;
         if let Some(since) = self.unable_since {
             let rest = if self.probe.has_failed {

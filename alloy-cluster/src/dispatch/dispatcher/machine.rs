@@ -655,9 +655,12 @@ impl Dispatcher {
         let is_ready = self.context.backlogs.is_ready();
         let sent = self.logs.values().filter(|_| is_ready);
         let oldest_ms = sent.filter_map(SentLog::oldest_sent_ms).min();
+        let own = self.logs.get(&LogName::Own).filter(|_| is_ready);
+        let own_ms = own.and_then(SentLog::oldest_sent_ms);
         self.health.advance(
             &mut self.context,
             oldest_ms.map(overdue).unwrap_or_default(),
+            own_ms.map(overdue).unwrap_or_default(),
         );
         if self.is_empty() {
             self.context.backlogs.marks.forget_other_runs();
