@@ -13,6 +13,9 @@ use crate::store::targets_of;
 use crate::wire::{Packet, PacketKind};
 use crate::world::{Event, Host, World};
 
+/// The time in which a connection to a server opens on a healthy network.
+const HANDSHAKE_MS: Ms = 2;
+
 /// A request to an endpoint.
 pub(crate) struct Visit {
     host: Host,
@@ -51,7 +54,10 @@ impl World {
     pub(crate) fn handle_server_packet(&mut self, (host, by): (Host, Process), packet: Packet) {
         let direction = (packet.from, packet.to);
         match packet.kind {
-            PacketKind::Syn => self.send(None, packet.reply(PacketKind::SynAck)),
+            PacketKind::Syn => {
+                self.opened.insert(direction, self.now);
+                self.send(None, packet.reply(PacketKind::SynAck));
+            }
             PacketKind::Fin | PacketKind::Reset => _ = self.requests.remove(&direction),
             PacketKind::Data => {
                 let received = self.requests.entry(direction).or_default();
@@ -60,9 +66,12 @@ impl World {
                     return;
                 };
                 let step = Step { at: self.now, by };
+                let opened = self.opened.remove(&direction);
+                let began = opened.filter(|at| self.now <= at + HANDSHAKE_MS);
                 match *packet.to.ip() {
                     SOURCES => {
-                        let answer = self.serve_source(host, step, &request.subject);
+                        let began = began.unwrap_or(self.now);
+                        let answer = self.serve_source(host, step, began, &request.subject);
                         self.send(None, with_answer(&packet, &answer));
                     }
                     _ => self.begin_visit(Visit {

@@ -21,7 +21,7 @@ const GENERATION_SLOTS: u64 = 4;
 /// The time by which a scrape may come after its slot, because the agent begins scrapes in groups.
 const GROUP_MS: Ms = 500;
 /// The time in which an agent notices that a disk has room again, or that its network is back.
-const RETRY_MS: Ms = 2500;
+pub(crate) const RETRY_MS: Ms = 2500;
 
 /// The life of a target that comes and goes. One begins each second.
 pub(crate) const POD_LIFE_MS: Ms = 20_000;
@@ -94,14 +94,15 @@ pub(crate) fn generation(item: Item) -> u64 {
 }
 
 impl World {
-    pub(crate) fn serve_source(&mut self, host: Host, step: Step, path: &str) -> Answer {
+    /// Answers a request. A scrape belongs to the slot in which it `began`, before it had a connection.
+    pub(crate) fn serve_source(&mut self, host: Host, step: Step, began: Ms, path: &str) -> Answer {
         if let Some(birth) = path.strip_prefix("/pod/") {
             let scrapes = self.evidence.pod_scrapes.entry(birth.parse().unwrap());
             scrapes.or_default().push(step);
             return Answer::text(200, "");
         }
         match path.strip_prefix("/page/") {
-            Some(key) => self.serve_page(host, step, key.parse().unwrap()),
+            Some(key) => self.serve_page(host, step, began, key.parse().unwrap()),
             None if self.is_current(Kind::DiscoveryAway) => Answer::text(503, "unavailable"),
             None => self.list_targets(host),
         }
@@ -166,8 +167,8 @@ impl World {
         })
     }
 
-    fn serve_page(&mut self, host: Host, step: Step, key: Key) -> Answer {
-        let item = Item::latest(key, self.now).unwrap_or(Item { key, number: 0 });
+    fn serve_page(&mut self, host: Host, step: Step, began: Ms, key: Key) -> Answer {
+        let item = Item::latest(key, began).unwrap_or(Item { key, number: 0 });
         let number = self.evidence.note_scrape(Scrape {
             item,
             step,

@@ -74,6 +74,8 @@ pub(crate) struct World {
     pub(crate) flights: BTreeMap<Direction, Flight>,
     /// The bytes of incomplete requests to the servers.
     pub(crate) requests: BTreeMap<Direction, Vec<u8>>,
+    /// The time at which each connection to a server was opened, until it has had a request.
+    pub(crate) opened: BTreeMap<Direction, Ms>,
     /// The requests of clients, by their ports.
     pub(crate) calls: BTreeMap<u16, Call>,
     pub(crate) last_port: u16,
@@ -121,6 +123,7 @@ impl World {
             random: StdRng::seed_from_u64(schedule.seed),
             flights: BTreeMap::new(),
             requests: BTreeMap::new(),
+            opened: BTreeMap::new(),
             calls: BTreeMap::new(),
             last_port: 0,
             observed: Vec::new(),
