@@ -11,7 +11,9 @@ use crate::promise::checker::Verdict;
 use crate::promise::history::{Ms, SLOT_MS, TARGETS};
 use crate::promise::run::Hit;
 use crate::promise::schedule::{FAULTS_BEGIN, Kind, Schedule};
-use crate::promise::times::{DETECTION_MS, ISOLATION_MS, RELIEF_MS, TAKEOVER_MS, UNLISTED_MS};
+use crate::promise::times::{
+    ABSENCE_MS, DETECTION_MS, ISOLATION_MS, RELIEF_MS, TAKEOVER_MS, UNLISTED_MS,
+};
 use crate::world::{Host, World};
 
 /// The highest age of a source's newest stored item at which it is fresh.
@@ -58,7 +60,7 @@ pub(crate) fn check(world: &World, schedule: &Schedule, verdict: &mut Verdict) {
             if !is_reported && !excuses.iter().any(|times| times.contains(&at)) {
                 is_reported = true;
                 verdict.violations.push(format!(
-                    "Stale: at {at}, key {key} of {stream:?} has nothing after {newest}"
+                    "{stream:?} Stale: at {at}, key {key} has nothing after {newest}"
                 ));
             }
         }
@@ -118,6 +120,12 @@ impl Source {
             let is_stuck = self.host.is_some() || !may_move(hit, hosts.len(), schedule.members);
             let until = match is_stuck {
                 true => end + RELIEF_MS,
+                false
+                    if self.stream == Stream::SharedLines
+                        && leaves_one_alone(hit, hosts.len(), schedule.members) =>
+                {
+                    end.min(at + relief_ms + ABSENCE_MS).max(at + relief_ms) + FRESH_MS
+                }
                 false => at + relief_ms + FRESH_MS,
             };
             if hosts.len() == schedule.members || self.has_been_on(&hosts, world, until) {
@@ -155,4 +163,13 @@ fn may_move(hit: &Hit, count: usize, members: usize) -> bool {
         Kind::Unlisted | Kind::FailingGateway => 2 * count < members,
         _ => count < members,
     }
+}
+
+/// Returns true if one member is left, after several have fallen silent. It cannot tell that from a split, in which the lines of
+/// shared files would be stored twice, so it waits for them.
+fn leaves_one_alone(hit: &Hit, count: usize, members: usize) -> bool {
+    use Kind::{CutOff, HangingDisk, Kill, Stall};
+    matches!(hit.fault.kind, Kill | Stall | CutOff | HangingDisk)
+        && count > 1
+        && count + 1 == members
 }
