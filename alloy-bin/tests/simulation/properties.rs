@@ -14,7 +14,7 @@ use alloy_cluster::Key;
 use crate::evidence::{Evidence, Stream};
 use crate::freshness::{self, FRESH_MS, relief_ms};
 use crate::promise::checker::Verdict;
-use crate::promise::history::{Ms, SLOT_MS, TARGETS};
+use crate::promise::history::{Ms, SLOT_MS, Step, TARGETS};
 use crate::promise::listed::Listed;
 use crate::promise::schedule::{FAULTS_BEGIN, Fault, Kind, Schedule};
 use crate::promise::seeds::Simulation;
@@ -135,8 +135,14 @@ fn check_shares(evidence: &Evidence, schedule: &Schedule, verdict: &mut Verdict)
         .into_iter()
         .flat_map(|kind| shared_times(schedule, kind))
     {
-        let now = shares(evidence, at);
-        let share = |host| before.get(host).map_or(even, |count| even.max(*count));
+        let mut now = shares(evidence, at);
+        // The balancer also counts the targets that come and go.
+        let pods = pod_owners(evidence, at);
+        for host in &pods {
+            *now.entry(*host).or_default() += 1;
+        }
+        let even_pods = (pods.len() / schedule.members) as u64;
+        let share = |host| before.get(host).map_or(even, |count| even.max(*count)) + even_pods;
         if now.iter().any(|(host, count)| 2 * count > 3 * share(host)) {
             let violation = format!("Uneven: {now:?} at {at}, but {before:?} before");
             return verdict.violations.push(violation);
@@ -211,6 +217,18 @@ fn owners(evidence: &Evidence, at: Ms) -> BTreeMap<Key, Host> {
         }
     }
     owners
+}
+
+/// Does the same for the targets that come and go.
+fn pod_owners(evidence: &Evidence, at: Ms) -> Vec<Host> {
+    let owner = |steps: &Vec<Step>| {
+        let last = steps
+            .iter()
+            .rfind(|step| (at - SLOT_MS - 500..at).contains(&step.at))?;
+        let mut scrapes = evidence.scrapes.iter();
+        Some(scrapes.find(|scrape| scrape.step.by == last.by)?.host)
+    };
+    evidence.pod_scrapes.values().filter_map(owner).collect()
 }
 
 /// Demands that each target that comes and goes is scraped, and no slot by two members.
@@ -288,4 +306,42 @@ fn check_rate_limit(evidence: &Evidence, schedule: &Schedule, verdict: &mut Verd
 fn of_kind(schedule: &Schedule, kind: Kind) -> Vec<Fault> {
     let faults = schedule.faults.iter().copied();
     faults.filter(|fault| fault.kind == kind).collect()
+}
+
+#[test]
+#[ignore = "tests the checks of the spreads; .ci/run --full has it"]
+fn spreads_of_a_fault_fail_with_planted_harm() {
+    let all = Listed::parse_all(include_str!("spreads.txt"));
+    let check = |seed, plant: fn(&mut Evidence), expected: &str| {
+        let Some(Listed { schedule, .. }) = all.iter().find(|one| one.schedule.seed == seed) else {
+            return assert!(std::env::var_os("PROMISE_MATCH").is_some());
+        };
+        let (mut world, mut verdict) = (simulate(schedule), Verdict::default());
+        plant(&mut world.evidence);
+        check_shares(&world.evidence, schedule, &mut verdict);
+        freshness::check(&world, schedule, &mut verdict);
+        let is_found = verdict
+            .violations
+            .iter()
+            .any(|one| one.starts_with(expected));
+        assert!(is_found, "{expected} is not among {:?}", verdict.violations);
+    };
+    let move_all_to_one = |evidence: &mut Evidence| {
+        let late = evidence
+            .scrapes
+            .iter_mut()
+            .filter(|one| one.step.at > 35_000);
+        late.for_each(|scrape| scrape.host = 0);
+    };
+    check(950_024, move_all_to_one, "Uneven");
+    let wait_for_the_dead = |evidence: &mut Evidence| {
+        let lines = evidence.run(Stream::SharedLines).history.items.values_mut();
+        for step in lines
+            .flat_map(|life| &mut life.stored)
+            .filter(|step| step.at > 20_000)
+        {
+            step.at = step.at.max(116_300);
+        }
+    };
+    check(1561, wait_for_the_dead, "SharedLines Stale");
 }
