@@ -7,6 +7,7 @@ use crate::evidence::Stream;
 use crate::promise::history::{Item, Ms, TARGETS};
 use crate::promise::run::{Hit, LOOK_MS, SLOW_SENDER_MS, Wait};
 use crate::promise::schedule::{Fault, Kind};
+use crate::promise::times::UNLISTED_MS;
 use crate::world::{Host, World};
 
 /// The time after which a member whose disk hangs counts as stalled.
@@ -75,6 +76,25 @@ impl World {
         };
         let owners = hits.iter().filter(is_current).chain([dropping]);
         let keys = BTreeSet::from_iter(owners.flat_map(|hit| hit.keys.range(..TARGETS).copied()));
+        for run in self.evidence.runs.values_mut() {
+            run.waits.extend(keys.iter().map(|&key| Wait { key, at }));
+        }
+    }
+
+    /// Notes the targets that a member drops only when its discovery answers again. The time for their takeover begins then.
+    pub(crate) fn note_postponed_drops(&mut self) {
+        let Some(away) = self.discovery_away else {
+            return;
+        };
+        let (at, hits) = (self.now, &self.evidence.runs[&Stream::Samples].hits);
+        let is_postponed = |hit: &&Hit| {
+            let until = (hit.fault.end() + REFRESH_MS).min(away.end() + UNLISTED_MS);
+            hit.fault.kind == Kind::Unlisted
+                && (away.at..away.end()).contains(&hit.fault.at)
+                && (away.end()..=until).contains(&at)
+        };
+        let dropping = hits.iter().filter(is_postponed);
+        let keys = Vec::from_iter(dropping.flat_map(|hit| hit.keys.range(..TARGETS).copied()));
         for run in self.evidence.runs.values_mut() {
             run.waits.extend(keys.iter().map(|&key| Wait { key, at }));
         }

@@ -309,6 +309,27 @@ fn the_limits_excuse_nothing_without_their_facts() {
 }
 
 #[test]
+#[ignore = "tests the checker; .ci/run has it"]
+fn a_postponed_drop_excuses_no_slot_after_the_takeover() {
+    let text = "seed 8, 3 members, until 65000 ms
+                15000 to 32000 ms: DiscoveryAway (0)
+                17000 to 60000 ms: Unlisted (1)";
+    let mut evidence = simulate(&Schedule::parse(text).unwrap()).evidence;
+    assert_eq!(judge(&evidence, costs::rules).violations, [""; 0]);
+    let run = evidence.run(Stream::Samples);
+    let key = *run.hits[0].keys.first().unwrap();
+    run.history
+        .items
+        .remove(&Item::latest(key, 59_000).unwrap());
+    let violations = judge(&evidence, costs::rules).violations;
+    assert!(
+        violations
+            .iter()
+            .any(|one| one.starts_with("Samples Missed"))
+    );
+}
+
+#[test]
 fn a_rollout_ends_with_one_version_and_doubles_nothing() {
     rollouts::Rollouts.check_seeds(3..4, rollouts::schedule);
 }
