@@ -84,8 +84,7 @@ pub(crate) struct TenantLanes {
     log: Arc<Sender>,
     tenant: Tenant,
     tasks: Arc<Mutex<JoinSet<()>>>,
-    /// Each lane that has got a record, with its last one. Shared files have a second set, because their records can wait
-    /// for other members for a minute. The last lane is for late records.
+    /// Each lane that has got a record, with its last one. The last lane is for late records.
     lanes: Vec<(Option<Arc<Lane>>, Option<Position>)>,
     ended: CancellationToken,
     limit: Arc<RequestLimit>,
@@ -105,9 +104,8 @@ impl TenantLanes {
         tasks: Arc<Mutex<JoinSet<()>>>,
         shared: Room,
     ) -> Self {
-        let sets = if log.delivery.files.is_some() { 2 } else { 1 };
         TenantLanes {
-            lanes: vec![(None, None); sets * log.options.batching.lanes.max(1) + 1],
+            lanes: vec![(None, None); log.options.batching.lanes.max(1) + 1],
             late: BTreeSet::new(),
             ended: log.delivery.closing.child_token(),
             limit: RequestLimit::new(log.delivery.round_trip_max()),
@@ -202,13 +200,10 @@ impl TenantLanes {
         }
         let times = self.need(position, stamp_ms, &piece).times;
         let is_late = self.late.remove(&position);
-        let batching = &self.log.options.batching;
         let index = if is_late {
             self.lanes.len() - 1
-        } else if delivery.files.is_some() && piece.origin.is_some() {
-            batching.lanes.max(1) + batching.index_of(piece.lane)
         } else {
-            batching.index_of(piece.lane)
+            self.log.options.batching.index_of(piece.lane)
         };
         let (lane, last) = &mut self.lanes[index];
         self.deferred.remove(&position);

@@ -14,8 +14,6 @@ struct MovingFiles {
     delivered: Mutex<Vec<u64>>,
     /// The time that the report of a delivery takes, as if the thread had lost its processor.
     delay: Duration,
-    /// While a test holds this, no answer is known.
-    silence: tokio::sync::RwLock<()>,
 }
 
 #[async_trait]
@@ -27,7 +25,6 @@ impl Clearance for MovingFiles {
     fn waits(&self, _: &Origin) {}
 
     fn try_clear(&self, origin: &Origin) -> Option<Clear> {
-        drop(self.silence.try_read().ok()?);
         let mut cleared = self.cleared.lock().unwrap();
         let has_moved = origin.key % 2 == 1 && cleared.contains(&origin.key);
         cleared.push(origin.key);
@@ -35,7 +32,6 @@ impl Clearance for MovingFiles {
     }
 
     async fn clear(&self, origin: &Origin) -> Clear {
-        drop(self.silence.read().await);
         self.try_clear(origin).unwrap()
     }
 
@@ -91,22 +87,4 @@ async fn a_repeated_request_leaves_out_the_files_that_have_moved_since_its_first
     sending.stop().await;
     assert_eq!(arrived(&world.receiver, 7), [0, 2, 4, 6, 8]);
     assert_eq!(outbox.log().lag_records, 0);
-}
-
-#[tokio::test]
-async fn shared_files_that_wait_for_other_members_keep_their_order_and_delay_nothing_else() {
-    let (mut world, files) = (World::new().await, Arc::new(MovingFiles::default()));
-    world.options.clearance = Some(files.clone());
-    world.options.batching.lanes = 1;
-    let silence = files.silence.write().await;
-    let outbox = world.open().await;
-    let pieces = [of_file(2), record("test", 8, 1), of_file(4)];
-    outbox.accept(&pieces).await.unwrap();
-    let sending = send(&outbox);
-    world.counts(|counts| counts.samples == 1).await;
-    assert_eq!(arrived(&world.receiver, 8), [1]);
-    drop(silence);
-    world.counts(|counts| counts.samples == 3).await;
-    sending.stop().await;
-    assert_eq!(arrived(&world.receiver, 7), [2, 4]);
 }
