@@ -135,15 +135,16 @@ fn check_shares(evidence: &Evidence, schedule: &Schedule, verdict: &mut Verdict)
         .into_iter()
         .flat_map(|kind| shared_times(schedule, kind))
     {
-        let mut now = shares(evidence, at);
-        // The balancer also counts the targets that come and go.
+        let now = shares(evidence, at);
+        // The balancer also counts the targets that come and go, so a member with few of these may have more of the others.
         let pods = pod_owners(evidence, at);
-        for host in &pods {
-            *now.entry(*host).or_default() += 1;
-        }
         let even_pods = (pods.len() / schedule.members) as u64;
-        let share = |host| before.get(host).map_or(even, |count| even.max(*count)) + even_pods;
-        if now.iter().any(|(host, count)| 2 * count > 3 * share(host)) {
+        let has_too_many = |(host, count): (&Host, &u64)| {
+            let share = before.get(host).map_or(even, |count| even.max(*count));
+            let own_pods = pods.iter().filter(|owner| *owner == host).count() as u64;
+            2 * count > 3 * share && 2 * (count + own_pods) > 3 * (share + even_pods)
+        };
+        if now.iter().any(has_too_many) {
             let violation = format!("Uneven: {now:?} at {at}, but {before:?} before");
             return verdict.violations.push(violation);
         }
