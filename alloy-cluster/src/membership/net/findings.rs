@@ -10,7 +10,7 @@ use crate::membership::{ClusterEvent, PeerProblem, ProblemKind};
 
 /// Time after which a fault that is not found again has ended. Checks repeat every 10 s.
 const MEMORY: Duration = Duration::from_secs(35);
-/// Time that the packets get which a suspicion of blocked UDP sends. A node that continues after a stall answers several
+/// The least time between the two findings of blocked UDP. A node that continues after a stall answers several
 /// checks at once, before any packet.
 const PACKET_PATIENCE: Duration = Duration::from_millis(500);
 /// Largest number of faults. If this node is the one that is cut off or whose clock is off, a few
