@@ -251,7 +251,7 @@ impl Claims {
     }
 
     fn has_content(&self, position: &Position) -> bool {
-        position.offset > 0 && !self.ledger.is_shared.load(Relaxed)
+        position.offset > 0 && !self.is_shared()
     }
 
     /// Returns the files of this stream that begin like one with these first bytes, and whose path `is_wanted`.
@@ -280,6 +280,11 @@ impl Claims {
             entry.left_at = None;
         }
         is_own
+    }
+
+    /// Returns true if the members of a cluster share the files.
+    pub(super) fn is_shared(&self) -> bool {
+        self.ledger.is_shared.load(Relaxed)
     }
 
     /// Returns a seat, unless too many files linger.

@@ -42,6 +42,10 @@ const TRUNCATED: Reason = Reason::lost(
 /// lines in order. Later lines are read beside the new file (`lingering.rs`).
 pub(super) const ROTATION_GRACE: Duration = Duration::from_secs(1);
 
+/// The longest time for which the new file waits for a rotated one that does not become quiet. Some process may never
+/// open the new file.
+const ROTATION_WAIT_MAX: Duration = Duration::from_secs(5);
+
 /// The time after which a quiet file is closed. An open file uses a descriptor, and a deleted one
 /// also keeps its disk space.
 pub(super) const CLOSE_AFTER: Duration = Duration::from_secs(300);
@@ -148,6 +152,8 @@ struct Open {
     unended: Option<Unended>,
     /// The wait for the original, if the file may be a copy.
     copy_wait: Option<Box<CopyWait>>,
+    /// The time since which a later file waits for this one to become quiet.
+    superseded_since: Option<Instant>,
     content: Content,
     follower: Follower,
     /// The first bytes, as many as a fingerprint covers. They are kept only while there is
@@ -386,15 +392,21 @@ impl Tail {
             self.say_trouble();
             let is_superseded = self.is_superseded(now)?;
             // The file was truncated or replaced, so the next one is opened.
-            let Some(open) = self.state.open() else {
+            let Some(open) = self.state.open_mut() else {
                 continue;
             };
+            open.superseded_since = is_superseded.then(|| open.superseded_since.unwrap_or(now));
             // A program that has opened two newer files no longer writes to this one.
             let is_abandoned = self.pending.waiting.len() > 1
                 || now.duration_since(self.quiet_since) >= ROTATION_GRACE;
             let has_ended = open.content.is_complete() || is_superseded && is_abandoned;
             if !has_ended {
-                return Ok(self.idle(now));
+                if !self.has_waited_for_rotated(now) {
+                    return Ok(self.idle(now));
+                }
+                // Its writer will finish the last lines, so they stay in the file.
+                self.finish_file()?;
+                continue;
             }
             if !open.content.is_torn() {
                 match self.read_last_lines(now_ns, asking.filter(|_| is_superseded))? {
@@ -408,6 +420,17 @@ impl Tail {
             }
             self.finish_file()?;
         }
+    }
+
+    /// Returns true if the next file has waited long enough for the open one, and both can be read side by side.
+    fn has_waited_for_rotated(&self, now: Instant) -> bool {
+        // The next owner of a shared file does not read on in a rotated one, so a server's old workers get their time.
+        let wait = match self.claims.is_shared() {
+            true => LINGER,
+            false => ROTATION_WAIT_MAX,
+        };
+        let since = self.state.open().and_then(|open| open.superseded_since);
+        since.is_some_and(|since| now >= since + wait) && self.claims.take_seat().is_some()
     }
 
     /// Reads the lines that no later line can continue, or that have waited long enough.

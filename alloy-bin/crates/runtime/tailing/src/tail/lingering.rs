@@ -143,6 +143,7 @@ impl Tail {
         // Of two saved positions of a slot, the one with the later time counts.
         open.follower.skip_times_to(alloy_system::now_ns());
         (open.previous, open.put_off, open.unended) = (Begin::Beginning, None, None);
+        open.follower.handle_waited();
         let quiet_since = |slot: &Slot| self.lingering(*slot).map(|tail| tail.quiet_since);
         let slot = same.or_else(|| Slot::all().min_by_key(quiet_since));
         let slot = slot.expect("there are slots");

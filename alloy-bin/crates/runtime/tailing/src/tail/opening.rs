@@ -390,6 +390,7 @@ impl Open {
             put_off: None,
             unended: None,
             copy_wait: None,
+            superseded_since: None,
             content: opened.content,
             follower,
             head: opened.head,

@@ -13,6 +13,7 @@ use alloy_component::Unfinished;
 use alloy_component::log_source::internal::Question;
 use alloy_formats::telemetry::Labels;
 
+mod busy;
 mod copies;
 mod holes;
 mod interleavings;

@@ -87,6 +87,30 @@ async fn a_rotated_file_is_read_until_it_is_quiet_for_five_minutes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_busy_rotated_file_and_the_new_one_both_arrive_once_through_a_crash() {
+    let world = World::new(&["app.log"]);
+    let mut running = world.run();
+    world.arrives("app.log", 1).await;
+    world.rename("app.log", "app.log.1");
+    for number in (2..=120).step_by(2) {
+        world.append("app.log.1", &format!("{number}\n"));
+        world.append("app.log", &format!("{}\n", number + 1));
+        tokio::time::sleep(Duration::from_millis(400)).await;
+        if number == 80 {
+            assert!(world.receiver.lines().contains(&"71".to_owned()));
+            running.kill().await;
+            running = world.run();
+        }
+    }
+    pass(10).await;
+    running.stop().await;
+    let lines = world.receiver.lines().into_iter();
+    let mut numbers = Vec::from_iter(lines.map(|line| line.parse::<usize>().unwrap()));
+    numbers.sort_unstable();
+    assert_eq!(numbers, Vec::from_iter(1..=121));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_rotated_file_that_becomes_a_target_is_read_once() {
     let (world, running) = World::rotated(&["app.log"]).await;
     world.arrives("app.log.1", 3).await;
