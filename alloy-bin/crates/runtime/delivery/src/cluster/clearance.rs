@@ -15,7 +15,7 @@ use alloy_formats::telemetry::Origin;
 /// 2. `waits` is called when the record is among the next to be sent, also for records from an
 ///    earlier run of the agent.
 /// 3. `try_clear` or `clear` is called before each try of a request. The answer changes if the
-///    file gets another owner in the meantime.
+///    file gets another owner in the meantime. After 3 s, `clear` may be cancelled and called again.
 /// 4. `delivered` is called once there is nothing more to do for the record: it was taken,
 ///    permanently refused, or dropped.
 #[async_trait]

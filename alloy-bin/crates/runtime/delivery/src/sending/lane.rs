@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 use super::backoff::Tries;
 use super::delivery::Delivery;
 use super::invariants::{Invariants, check_order};
+use super::passing::{self, PASSING_INTERVAL};
 use super::request_limit::RequestLimit;
 use super::search::Quarantine;
 use super::sender::Sender;
@@ -199,6 +200,8 @@ impl Lane {
     /// Waits until the first record may be sent. The records after it are sent with it, up to the
     /// first one that may not be sent yet; the rest returns to the queue. Records that another node
     /// sends are acknowledged here. No earlier record of the lane may be undelivered.
+    ///
+    /// The result is empty if other records have passed a first one that waits long.
     pub(crate) async fn clear(
         &self,
         batch: Vec<Pending>,
@@ -214,7 +217,14 @@ impl Lane {
         let mut cleared = Vec::with_capacity(rest.len());
         while let Some(pending) = rest.front() {
             let clear = match &pending.piece.origin {
-                Some(origin) if cleared.is_empty() => Some(files.clear(origin).await),
+                Some(origin) if cleared.is_empty() => {
+                    let origin = origin.clone();
+                    tokio::select! {
+                        biased;
+                        clear = files.clear(&origin) => Some(clear),
+                        () = self.let_others_pass(&mut rest) => None,
+                    }
+                }
                 _ => delivery.try_clear(&pending.piece),
             };
             let Some(clear) = clear else { break };
@@ -228,6 +238,19 @@ impl Lane {
         }
         self.put_back(rest.into());
         cleared
+    }
+
+    /// Waits until the lane has records that need not wait behind the first one of this batch. Then the batch returns to
+    /// the queue, and these records move to its front.
+    async fn let_others_pass(&self, batch: &mut VecDeque<Pending>) {
+        loop {
+            tokio::time::sleep(PASSING_INTERVAL).await;
+            let mut queue = lock(&self.queue);
+            if passing::reorder(batch, &mut queue.records) {
+                queue.is_due = true;
+                return;
+            }
+        }
     }
 
     /// Waits until there is a full request, or until the oldest record has waited long enough.

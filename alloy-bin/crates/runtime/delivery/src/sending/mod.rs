@@ -7,6 +7,7 @@
 //! | `tenant_lanes.rs` | the lanes and the memory of one tenant |
 //! | `sample_times.rs` | keeps these lanes within half an hour of each other |
 //! | `lane.rs` | a queue of records that are sent in order |
+//! | `passing.rs` | lets other lines pass those of shared files that wait for other members |
 //! | `side_by_side.rs` | sends several requests of a lane that is behind at once |
 //! | `request_limit.rs`, `slow_start.rs`, `rate_limit.rs`, `extra_requests.rs` | the number of these requests for each tenant, and for the endpoint |
 //! | `delivery.rs`, `sent.rs`, `backoff.rs` | delivers a batch; the result of a request; the back-off |
@@ -25,7 +26,8 @@
 //! The records of a source always take the same lane of their tenant, unless they are late already. In each lane:
 //!
 //! 1. A request has the records of one tenant.
-//! 2. Records keep the order in which they have entered, in the queue and in each request.
+//! 2. Records keep the order in which they have entered, in the queue and in each request. Only a record without a
+//!    common stream may pass one of a shared file that waits.
 //! 3. A series or stream is in at most one request at a time. Spans need no order.
 //! 4. No record is sent after the endpoint has taken a later one with one of its series. Only a search, which tests
 //!    single items, may do that.
@@ -41,6 +43,7 @@ mod invariants;
 pub(crate) mod lane;
 #[cfg(feature = "otelcol")]
 pub(crate) mod otlp;
+mod passing;
 pub(crate) mod pause;
 pub(crate) mod rate_limit;
 mod reader;

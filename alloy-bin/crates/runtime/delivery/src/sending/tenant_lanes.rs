@@ -77,6 +77,7 @@ pub(crate) struct Need {
 pub(super) struct Claim {
     _memory: OwnedSemaphorePermit,
     _time: Option<Entry>,
+    _counted: Arc<()>,
 }
 
 /// The lanes of one tenant. Their tasks end when this is dropped and they have no request.
@@ -84,8 +85,10 @@ pub(crate) struct TenantLanes {
     log: Arc<Sender>,
     tenant: Tenant,
     tasks: Arc<Mutex<JoinSet<()>>>,
-    /// Each lane that has got a record, with its last one. The last lane is for late records.
-    lanes: Vec<(Option<Arc<Lane>>, Option<Position>)>,
+    /// Each lane that has got a record. The last lane is for late records.
+    lanes: Vec<Option<Arc<Lane>>>,
+    /// Each record in a lane has a clone of this. The last record of a lane can be delivered before earlier ones.
+    records: Arc<()>,
     ended: CancellationToken,
     limit: Arc<RequestLimit>,
     times: Arc<SampleTimes>,
@@ -105,7 +108,8 @@ impl TenantLanes {
         shared: Room,
     ) -> Self {
         TenantLanes {
-            lanes: vec![(None, None); log.options.batching.lanes.max(1) + 1],
+            lanes: vec![None; log.options.batching.lanes.max(1) + 1],
+            records: Arc::default(),
             late: BTreeSet::new(),
             ended: log.delivery.closing.child_token(),
             limit: RequestLimit::new(log.delivery.round_trip_max()),
@@ -146,7 +150,7 @@ impl TenantLanes {
     /// Returns true if the record has to wait for older samples. Their lane then does not wait for its request to fill up.
     pub(crate) fn waits_for_older(&self, need: Need) -> bool {
         let behind = need.times.and_then(|times| self.times.lane_behind(times));
-        let lane = behind.and_then(|index| self.lanes[index].0.as_ref());
+        let lane = behind.and_then(|index| self.lanes[index].as_ref());
         lane.inspect(|lane| lane.hurry()).is_some()
     }
 
@@ -205,10 +209,8 @@ impl TenantLanes {
         } else {
             self.log.options.batching.index_of(piece.lane)
         };
-        let (lane, last) = &mut self.lanes[index];
         self.deferred.remove(&position);
-        *last = Some(position);
-        let lane = lane.get_or_insert_with(|| {
+        let lane = self.lanes[index].get_or_insert_with(|| {
             let mut lane = Lane::new(self.limit.clone());
             lane.is_late = is_late;
             let lane = Arc::new(lane);
@@ -228,6 +230,7 @@ impl TenantLanes {
             _room: Some(Claim {
                 _memory: room,
                 _time: times.map(|times| self.times.add(position, times, index)),
+                _counted: self.records.clone(),
             }),
             ..Pending::new(position, stamp_ms, piece)
         });
@@ -235,17 +238,12 @@ impl TenantLanes {
 
     /// Sends the queued records without waiting for requests to fill up.
     pub(crate) fn hurry(&self) {
-        self.lanes
-            .iter()
-            .filter_map(|(lane, _)| lane.as_ref())
-            .for_each(|lane| lane.hurry());
+        self.lanes.iter().flatten().for_each(|lane| lane.hurry());
     }
 
     /// Returns true if all records are delivered.
     pub(crate) fn is_idle(&self) -> bool {
-        let mut last = self.lanes.iter().filter_map(|(_, last)| *last);
-        self.deferred.is_empty()
-            && last.all(|position| self.log.endpoint_log.is_delivered(position))
+        self.deferred.is_empty() && Arc::strong_count(&self.records) == 1
     }
 }
 

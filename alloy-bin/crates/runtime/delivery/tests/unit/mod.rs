@@ -16,6 +16,7 @@ mod kept;
 mod killed;
 mod newer;
 mod outage;
+mod passing;
 mod reassignment;
 mod rejected;
 mod series;
