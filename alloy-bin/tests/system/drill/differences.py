@@ -188,8 +188,8 @@ def slot_of(at: float, phase_ms: int) -> int:
 
 
 def of_lines(evidence: Evidence) -> Iterator[Difference]:
-    """Each line must be stored once, and not before the line above it."""
-    above: dict[int, float] = collections.defaultdict(float)
+    """Each line must be stored once, and not before the line above it in its stream. New labels begin another stream."""
+    above: dict[str, float] = collections.defaultdict(float)
     # The files whose last line was read by two owners.
     reread: set[int] = set()
     for (file, number), at in evidence.lines.items():
@@ -197,10 +197,10 @@ def of_lines(evidence: Evidence) -> Iterator[Difference]:
         if not copies:
             yield Difference(Harm.LINE_LOST, subject, (Arrival("", at),), file)
             continue
-        first = next(iter(copies.values()))
-        if first.at < above[file]:
+        (stream, _), first = next(iter(copies.items()))
+        if first.at < above[stream]:
             yield Difference(Harm.LINE_DISORDERED, subject, (first,), file)
-        above[file] = first.at
+        above[stream] = first.at
         if len(copies) == 1:
             reread.discard(file)
             continue
