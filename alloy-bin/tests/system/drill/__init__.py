@@ -6,7 +6,7 @@
 | `members.py` | the agents, each with a network namespace and a volume, and their configuration |
 | `world.py` | the sources and endpoints around the agents |
 | `faults.py` | how each fault is made |
-| `day.py` | the run of many seeds after each other, and the resources that a member keeps |
+| `day.py`, `usage.py` | the run of many seeds after each other; the resources that a member keeps |
 | `wire.py` | the samples and times in requests |
 | `evidence.py` | what has happened, what the sources served, and what is stored |
 | `differences.py` | where the stored data differs from the served data |
