@@ -11,16 +11,19 @@ use alloy_ownership::Ownership;
 
 /// The interval of the reports while a discovery has not answered. An empty answer changes no exports, so it does not
 /// wake the graph.
-pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// The interval while a discovery fails. Until the next report, this member stands in for no other.
+const OUTDATED_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Tells the cluster which discovery the member waits for, and whether and how fast each clustered component learns of changes.
-/// Returns true if the member waits for some.
-pub(super) fn report(nodes: &[Node], changes: &Changes, ownership: &Ownership) -> bool {
+/// Returns the time until the next report, if the member waits for an answer.
+pub(super) fn report(nodes: &[Node], changes: &Changes, ownership: &Ownership) -> Option<Duration> {
     ownership.set_receivers(&|id| needed_by(nodes, id));
     let clustered = ownership.clustered_components();
     // Each node comes after those that it needs.
     let mut intervals: Vec<Duration> = Vec::with_capacity(nodes.len());
     let mut outdated: Vec<bool> = Vec::with_capacity(nodes.len());
+    let mut is_any_outdated = false;
     for node in nodes {
         let health = match &node.role {
             Role::Component(live) => Some(&live.context.health),
@@ -38,6 +41,7 @@ pub(super) fn report(nodes: &[Node], changes: &Changes, ownership: &Ownership) -
         if clustered.contains(&node.id) {
             ownership.set_refresh_interval(&node.id, interval);
             ownership.set_outdated(&node.id, is_outdated);
+            is_any_outdated |= is_outdated;
         }
         intervals.push(interval);
         outdated.push(is_outdated);
@@ -61,7 +65,10 @@ pub(super) fn report(nodes: &[Node], changes: &Changes, ownership: &Ownership) -
             awaited.push(node.id.clone());
         }
     }
-    ownership.report_discovery(awaited)
+    match ownership.report_discovery(awaited) {
+        true => Some(CHECK_INTERVAL),
+        false => is_any_outdated.then_some(OUTDATED_INTERVAL),
+    }
 }
 
 /// Returns all nodes to which a component refers, also through others. Its receivers are among them.

@@ -291,15 +291,17 @@ impl Graph {
         loop {
             // Between two steps, every change of exports is either applied or still among the news.
             let is_suspended = *self.inner.is_suspended.borrow();
-            let is_discovering = !is_suspended
-                && discovery::report(
+            let next_report = match is_suspended {
+                true => None,
+                false => discovery::report(
                     &self.inner.state().nodes,
                     &self.inner.changes,
                     &self.inner.host.ownership,
-                );
+                ),
+            };
             tokio::select! {
                 () = stop.cancelled() => break,
-                () = tokio::time::sleep(discovery::CHECK_INTERVAL), if is_discovering => {}
+                () = tokio::time::sleep(next_report.unwrap_or_default()), if next_report.is_some() => {}
                 news = self.inner.changes.next() => self.inner.handle_news(news).await,
                 Some((trigger, answer)) = asked.recv() => {
                     let result = self.inner.reload(trigger, staging.as_mut()).await;
