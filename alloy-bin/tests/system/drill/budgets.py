@@ -30,6 +30,9 @@ RESENT_ITEMS = 512
 POSITION_HOLDERS = 3
 # The time after a stall in which a member decides on no trace.
 STALL_DECISION_S = 5
+# The time from the end of a discovery's outage to a takeover: its next refresh, 1 s in which the member notes the answer, and
+# 2 s until it compares its targets with those of the others.
+REDISCOVERY_S = INTERVAL_S + 3
 # A trace has two spans.
 SPAN_S = TRACE_S / 2
 # The traces that are under decision at a time.
@@ -525,11 +528,16 @@ def forgotten_series(hit: Hit, timeline: Timeline) -> list[Budget]:
 
 
 def taken_over(hit: Hit, timeline: Timeline) -> float:
-    """Returns when the others have the targets that a member has dropped. One that starts or comes back meanwhile begins its own wait."""
+    """Returns when the others have the targets that a member has dropped. One that starts or comes back meanwhile begins its own wait.
+
+    A member whose own discovery fails takes none of them until its next refresh has an answer.
+    """
     dropped = hit.begin + INTERVAL_S
     absences = timeline.during(dropped, dropped + UNLISTED_S, "starting", "split", *FAILED)
     returns = [absence.end for absence in absences if absence.end < dropped + UNLISTED_S]
-    return max(returns, default=dropped) + UNLISTED_S
+    due = max(returns, default=dropped) + UNLISTED_S
+    failures = timeline.during(due - REDISCOVERY_S, due, "discovery away")
+    return max([due, *(failure.end + REDISCOVERY_S for failure in failures)])
 
 
 def repeated_pushes(evidence: Evidence) -> list[Budget]:
