@@ -380,12 +380,12 @@ impl Scraper {
             arrival = Arrival::Handed;
             before.series = run.long_page.map_or(before.series, Series::Handed);
         }
-        let renamed = self
+        let own = self
             .current()
             .inherited_pages
             .remove(&key)
             .map(|page| (page, Arrival::Handed));
-        if let (Series::Unknown, Some(copy)) = (&before.series, self.take_copy(key).or(renamed)) {
+        if let (Series::Unknown, Some(copy)) = (&before.series, self.take_copy(key).or(own)) {
             (before.series, arrival) = (Series::Handed(copy.0), copy.1);
         }
         if let Some(done_ms) = &mut before.done_ms
@@ -630,15 +630,25 @@ impl Scraper {
     /// Sends the staleness markers of a target that was removed permanently, unless they were sent before.
     async fn end_series(&self, key: u64, ended: &mut Ended) {
         if ended.may_end_series() && !std::mem::replace(&mut ended.has_markers, true) {
-            self.end_unless_listed(key, ended.lane(), ended.farewell())
+            let series = self.removals.as_ref().and_then(|_| ended.plain_series());
+            self.end_unless_listed(key, ended.lane(), ended.farewell(), series)
                 .await;
         }
     }
 
     /// Sends the markers of a target that this member's discovery has dropped, once that of another member agrees.
-    async fn end_unless_listed(&self, key: u64, lane: u64, markers: SampleBatch) {
+    /// If the target comes back before, it goes on with `series`.
+    async fn end_unless_listed(
+        &self,
+        key: u64,
+        lane: u64,
+        markers: SampleBatch,
+        series: Option<Bytes>,
+    ) {
         let markers = match &self.removals {
-            Some(removals) if !self.removal.is_announced() => removals.hold(key, lane, markers),
+            Some(removals) if !self.removal.is_announced() => {
+                removals.hold(key, lane, markers, series)
+            }
             _ => Some(markers),
         };
         if let Some(markers) = markers {

@@ -177,7 +177,10 @@ impl Copies {
             let reducer = scraper.current().reducer.clone();
             let client = (way.settings.clone(), way.fetcher.clone());
             let markers = markers_of_copy(spec.clone(), client, reducer.as_deref(), &series, at_ms);
-            scraper.end_unless_listed(spec.key, lane, markers).await;
+            let series = reducer.is_none().then_some(series);
+            scraper
+                .end_unless_listed(spec.key, lane, markers, series)
+                .await;
         }
     }
 }

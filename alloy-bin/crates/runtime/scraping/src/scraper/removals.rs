@@ -4,7 +4,7 @@
 //! A question has keys of 8 bytes, and its answer has one [`Listing`] for each. Members of version 0.3.0 answer that they
 //! have no such component.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
@@ -50,6 +50,8 @@ struct Removal {
     /// The lane of the target's labels.
     lane: u64,
     markers: SampleBatch,
+    /// The series of the target. If it comes back, those that have ended meanwhile still need their markers.
+    series: Option<Bytes>,
     since: Instant,
     _memory: StateShare,
 }
@@ -73,11 +75,16 @@ impl Removals {
     }
 
     /// Keeps the markers of a removed target. Returns them if there is no other member, or no memory.
-    pub(super) fn hold(&self, key: u64, lane: u64, markers: SampleBatch) -> Option<SampleBatch> {
+    pub(super) fn hold(
+        &self,
+        key: u64,
+        lane: u64,
+        markers: SampleBatch,
+        series: Option<Bytes>,
+    ) -> Option<SampleBatch> {
         let mut memory = StateShare::default();
-        if self.relay.route().others().next().is_none()
-            || !memory.try_add(markers.len() * MARKER_BYTES)
-        {
+        let bytes = markers.len() * MARKER_BYTES + series.as_ref().map_or(0, Bytes::len);
+        if self.relay.route().others().next().is_none() || !memory.try_add(bytes) {
             return Some(markers);
         }
         self.waiting().insert(
@@ -85,6 +92,7 @@ impl Removals {
             Removal {
                 lane,
                 markers,
+                series,
                 since: Instant::now(),
                 _memory: memory,
             },
@@ -97,12 +105,17 @@ impl Removals {
         self.waiting().contains_key(&key)
     }
 
-    /// Drops the markers of series that go on, because targets with these lanes were added.
-    pub(super) fn handle_added(&self, lanes: impl Iterator<Item = u64>) {
+    /// Drops the markers of series that go on, because targets with the same labels were added. These inherit the series.
+    pub(super) fn handle_added(&self, added: &[u64], current: &mut Current) {
         let mut waiting = self.waiting();
-        if !waiting.is_empty() {
-            let lanes: HashSet<u64> = lanes.collect();
-            waiting.retain(|_, removal| !lanes.contains(&removal.lane));
+        if waiting.is_empty() {
+            return;
+        }
+        let with_lane = |key: &u64| Some((current.table.entry(*key)?.lane, *key));
+        let keys: HashMap<u64, u64> = added.iter().filter_map(with_lane).collect();
+        for (_, removal) in waiting.extract_if(|_, removal| keys.contains_key(&removal.lane)) {
+            let page = removal.series.map(|series| (keys[&removal.lane], series));
+            current.inherited_pages.extend(page);
         }
     }
 

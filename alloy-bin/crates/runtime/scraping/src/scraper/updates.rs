@@ -23,7 +23,7 @@ pub(super) struct Current {
     pub(super) touched: HashMap<u64, bool>,
     /// The last slots that a removed component has taken of these targets, until they start here.
     pub(super) inherited_slots: HashMap<u64, i64>,
-    /// Their last pages, if that component had a reducer.
+    /// Their last pages, if that component had a reducer, and those of targets that have come back while their markers waited.
     pub(super) inherited_pages: HashMap<u64, Bytes>,
     pub(super) reducer: Option<Arc<dyn Reducer>>,
 }
@@ -117,16 +117,13 @@ impl Scraper {
             current.touched.entry(*key).or_insert(*was_listed);
             if !current.table.contains(*key) {
                 self.last_slots().remove(key);
+                current.inherited_pages.remove(key);
             } else if !was_listed {
                 added.push(*key);
             }
         }
         if let Some(removals) = &self.removals {
-            removals.handle_added(
-                added
-                    .iter()
-                    .filter_map(|key| Some(current.table.entry(*key)?.lane)),
-            );
+            removals.handle_added(&added, &mut current);
         }
         ended.retain(|_, _| current.has_sums());
         // The URLs are noted under the lock, because a new target with one of them can start at once.

@@ -83,6 +83,14 @@ impl Ended {
         self.hand_over(usize::MAX)
     }
 
+    /// Returns the series of the last slot for a later run on this agent, unless they depend on the state of a reducer.
+    pub(crate) fn plain_series(&self) -> Option<Bytes> {
+        let TargetScraper {
+            series, reducer, ..
+        } = &self.scraper;
+        (reducer.is_none() && series.lines() > 0).then(|| series.copy(usize::MAX).into())
+    }
+
     fn hand_over(&self, bytes_max: usize) -> Option<Vec<u8>> {
         let TargetScraper {
             series,
