@@ -153,7 +153,10 @@ impl State {
 
     /// Discards records that need not be in memory any more.
     pub(crate) fn shrink_recent(&mut self, options: &Options) {
-        let passed = self.consumers.lowest().unwrap_or(0);
+        self.shrink_recent_to(self.consumers.lowest().unwrap_or(0), options);
+    }
+
+    fn shrink_recent_to(&mut self, passed: Position, options: &Options) {
         self.recent.shrink(
             self.watermarks.durable,
             passed,
@@ -282,6 +285,13 @@ impl Log {
     #[doc(hidden)]
     pub fn file_sync_counter(&self) -> Arc<AtomicU64> {
         self.file_syncs.clone()
+    }
+
+    /// Removes the durable records before `end` from the cache, although a consumer has not passed them. This is for a
+    /// consumer that keeps records on the disk, and rarely reads them.
+    #[doc(hidden)]
+    pub fn uncache(&self, end: Position) {
+        self.lock().shrink_recent_to(end, &self.options);
     }
 
     pub(crate) fn count_file_sync(&self) {

@@ -305,6 +305,25 @@ mod tests {
     use crate::{Options, Wal};
 
     #[test]
+    fn only_durable_records_before_the_end_leave_the_cache_and_they_can_still_be_read() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let log = Log::open(directory.path(), Options::default()).expect("opens");
+        for _ in 0..2 {
+            log.append(&[b"durable"], 0).expect("has room");
+            log.sync().expect("syncs");
+        }
+        log.append(&[b"written"], 0).expect("has room");
+        log.write().expect("writes");
+        let is_cached =
+            |position| matches!(log.read_recent(position, Read::default()), Ok(Some(_)));
+        log.uncache(1);
+        assert_eq!([0, 1, 2].map(is_cached), [false, true, true]);
+        log.uncache(3);
+        assert_eq!([0, 1, 2].map(is_cached), [false, false, true]);
+        assert_eq!(log.read(0, Read::default()).expect("reads").len(), 3);
+    }
+
+    #[test]
     fn a_reader_that_continues_in_memory_keeps_no_window() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let options = Options {

@@ -137,6 +137,10 @@ impl Flusher {
             let mut may_rest = false;
             if stop || done.is_err() || failing.is_some() || tidied.elapsed() >= IDLE_INTERVAL {
                 let delivered = log.next_unacknowledged(consumer, 0);
+                if let Ok(delivered) = delivered {
+                    // The consumer of the bases stays far behind, and would keep the cache full.
+                    log.uncache(delivered);
+                }
                 done = tidy(log, done.is_ok() && failing.is_none(), written_before);
                 tidied = Instant::now();
                 seen = log.watermarks();

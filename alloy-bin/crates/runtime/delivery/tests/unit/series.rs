@@ -108,6 +108,25 @@ async fn a_tool_reads_the_bodies_of_records_that_have_only_points() {
     );
 }
 
+#[tokio::test]
+async fn delivered_records_leave_the_memory_although_their_bases_stay_on_the_disk() {
+    let world = world().await;
+    let outbox = world.open().await;
+    let pages = Vec::from_iter((0..30).map(|number| page(0, number)));
+    for page in pages.chunks(1) {
+        outbox.accept(page).await.expect("there is room");
+    }
+    let sending = send(&outbox);
+    let wal = outbox.endpoint_log.for_dispatcher().wal;
+    eventually("only the memory for new records is left", async || {
+        let stats = wal.stats();
+        (stats.memory_bytes == 0 && outbox.log().lag_records == 0).then_some(())
+    })
+    .await;
+    sending.stop().await;
+    check(&world.receiver, 0, 0..30);
+}
+
 /// The endpoint is away, the agent dies and comes back: all that was accepted arrives with its labels, in
 /// its order, and once. Most of it was stored without labels.
 #[tokio::test]
