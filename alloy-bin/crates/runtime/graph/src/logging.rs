@@ -185,17 +185,23 @@ fn filter(logging: &Logging) -> Targets {
         )
 }
 
+/// Adds bytes to the recent ones. The buffer is a ring, which uses all its capacity in turn, so it must not outgrow the limit.
+fn keep_last(recent: &mut VecDeque<u8>, bytes: &[u8]) {
+    let bytes = &bytes[bytes.len().saturating_sub(RECENT_BYTES)..];
+    recent.drain(..(recent.len() + bytes.len()).saturating_sub(RECENT_BYTES));
+    recent.reserve_exact(RECENT_BYTES - recent.len());
+    recent.extend(bytes);
+}
+
 /// Writes to standard error, and keeps the last bytes.
 struct Writer;
 
 impl std::io::Write for Writer {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-        {
-            let mut recent = RECENT.lock().expect("no code panics while holding it");
-            recent.extend(bytes);
-            let excess = recent.len().saturating_sub(RECENT_BYTES);
-            recent.drain(..excess);
-        }
+        keep_last(
+            &mut RECENT.lock().expect("no code panics while holding it"),
+            bytes,
+        );
         forward::keep(bytes);
         std::io::stderr().write_all(bytes)?;
         Ok(bytes.len())
@@ -203,5 +209,23 @@ impl std::io::Write for Writer {
 
     fn flush(&mut self) -> std::io::Result<()> {
         std::io::stderr().flush()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_bytes_are_kept_in_no_more_memory_than_they_need() {
+        let all = Vec::from_iter((0..3 * RECENT_BYTES).map(|place| (place % 251) as u8));
+        for line_bytes in [110, 2 * RECENT_BYTES] {
+            let mut recent = VecDeque::new();
+            for line in all.chunks(line_bytes) {
+                keep_last(&mut recent, line);
+            }
+            assert!(recent.iter().eq(&all[2 * RECENT_BYTES..]));
+            assert_eq!(recent.capacity(), RECENT_BYTES);
+        }
     }
 }
