@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! request: 0, status, name of the sender       reply: status
-//!          1, destination (8 bytes), metrics          dropped points (8 bytes), reason
+//!          1, destination (8 bytes), metrics          dropped points (8 bytes) and reason, or nothing
 //! ```
 
 use std::collections::HashSet;
@@ -314,6 +314,10 @@ impl Shared {
         self.received
             .fetch_add(metrics.items.into(), Ordering::Relaxed);
         let (dropped, reason) = metrics.dropped.so_far();
+        if dropped == 0 {
+            // The relay remembers thousands of replies, and only an empty one takes no memory.
+            return Ok(Bytes::new());
+        }
         Ok([&dropped.to_le_bytes()[..], reason.as_bytes()]
             .concat()
             .into())
