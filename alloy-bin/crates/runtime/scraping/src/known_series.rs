@@ -101,6 +101,14 @@ impl KnownSeries {
         self.add_frames(handed_page::ZSTD_HEAD.to_vec(), bytes_max)
     }
 
+    /// Returns all series for a later run on this agent, also inherited ones that no scrape has read. `None`: there are none.
+    pub(super) fn whole_copy(&self) -> Option<Vec<u8>> {
+        match &self.inherited {
+            Some(inherited) => Some(inherited.to_vec()),
+            None => (self.lines() > 0).then(|| self.copy(usize::MAX)),
+        }
+    }
+
     /// Does the same as [`KnownSeries::copy`] with the state of the target's reducer. `None`: the state alone is too long.
     pub(super) fn copy_with_state(&self, state: &[u8], bytes_max: usize) -> Option<Vec<u8>> {
         let head = (state.len() < bytes_max).then(|| handed_page::head_with_state(state))?;

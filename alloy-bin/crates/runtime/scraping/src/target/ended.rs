@@ -85,10 +85,10 @@ impl Ended {
 
     /// Returns the series of the last slot for a later run on this agent, unless they depend on the state of a reducer.
     pub(crate) fn plain_series(&self) -> Option<Bytes> {
-        let TargetScraper {
-            series, reducer, ..
-        } = &self.scraper;
-        (reducer.is_none() && series.lines() > 0).then(|| series.copy(usize::MAX).into())
+        match self.scraper.reducer {
+            Some(_) => None,
+            None => self.scraper.series.whole_copy().map(Bytes::from),
+        }
     }
 
     fn hand_over(&self, bytes_max: usize) -> Option<Vec<u8>> {

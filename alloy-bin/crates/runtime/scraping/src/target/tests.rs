@@ -315,6 +315,26 @@ async fn a_scraper_that_stops_ends_no_series_and_its_farewell_ends_all() {
     assert_eq!(had.len(), 3 + 5, "the page's and the agent's own");
 }
 
+#[tokio::test]
+async fn a_run_without_a_scrape_passes_its_inherited_series_on() {
+    let world = World::new().await;
+    let living = world.begin(None);
+    world.samples("test_gauge", 1).await;
+    let mut ended = living.end().await;
+    for _ in 0..2 {
+        let before = Before {
+            done_ms: Some(now_ms() + 10 * INTERVAL.as_millis() as i64),
+            series: Series::Handed(ended.plain_series().expect("the page has series")),
+        };
+        ended = world
+            .begin_after(before, Arc::<Recorder>::default())
+            .end()
+            .await;
+    }
+    let farewell = Seen::all(&ended.farewell());
+    assert!(farewell.iter().any(|seen| seen.name == "test_gauge"));
+}
+
 /// A target that was removed and comes back is scraped in its next slot. A staleness marker with the time of that
 /// slot would be a second value for the same time, which endpoints refuse.
 #[tokio::test]
