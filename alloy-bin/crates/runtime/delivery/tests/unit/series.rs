@@ -117,9 +117,8 @@ async fn delivered_records_leave_the_memory_although_their_bases_stay_on_the_dis
         outbox.accept(page).await.expect("there is room");
     }
     let sending = send(&outbox);
-    let wal = outbox.endpoint_log.for_dispatcher().wal;
-    eventually("only the memory for new records is left", async || {
-        let stats = wal.stats();
+    eventually("the cache is empty", async || {
+        let stats = outbox.endpoint_log.for_dispatcher().wal.stats();
         (stats.memory_bytes == 0 && outbox.log().lag_records == 0).then_some(())
     })
     .await;
