@@ -417,7 +417,7 @@ impl Balancer {
 
     /// Returns the time until which the keys wait after a change of the members. Further changes at most double the wait.
     fn settled_at(&self) -> Instant {
-        let settling = settling(self.interval());
+        let settling = SETTLING_MIN.max(2 * self.interval());
         (self.changed_at + settling).min(self.first_changed_at + 2 * settling)
     }
 
@@ -522,11 +522,6 @@ impl Balancer {
     fn chance(&self) -> u64 {
         mix(self.me.hash() ^ mix(self.rounds))
     }
-}
-
-/// Returns the time in which a new owner measures keys that report their costs at this interval.
-pub(super) fn settling(interval: Duration) -> Duration {
-    SETTLING_MIN.max(interval.saturating_mul(2))
 }
 
 fn mean_level<'a>(members: impl Iterator<Item = Loaded<'a>>) -> f64 {

@@ -1,8 +1,7 @@
 //! [`Workload`]: the keys of one member, as its balancer sees them.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use super::balancer::settling;
 use super::cost::{Cost, bounded};
 use crate::membership::NodeName;
 use crate::sharding::Key;
@@ -110,11 +109,6 @@ impl KeyCost {
         whole.cost = whole.cost.scaled(sum / whole.cost.mean);
         whole.excluded = Vec::from_iter(parts.iter().flat_map(|part| part.excluded.clone()));
         whole
-    }
-
-    /// Returns the time in which a new owner measures keys like this one.
-    pub(crate) fn settling(&self) -> Duration {
-        settling(Duration::try_from_secs_f32(self.cost.interval_seconds).unwrap_or_default())
     }
 
     /// Returns the key.
