@@ -55,6 +55,8 @@ pub(crate) struct Evidence {
     /// The longest time for which a request has waited at a store with a limited capacity.
     pub(crate) longest_wait_ms: Ms,
     pub(crate) rate_limit: RateLimit,
+    /// The numbers of the pages that the agent might have discarded, and that an endpoint has got.
+    arrived_pages: BTreeSet<(Stream, u64)>,
     /// The time and the value of the last sum of each series of deltas.
     sums: BTreeMap<u64, (i64, u64)>,
 }
@@ -164,11 +166,13 @@ impl Evidence {
     }
 
     pub(crate) fn note_refused(&mut self, stream: Stream, step: Step, samples: Vec<Sample>) {
-        let history = &mut self.run(stream).history;
-        history.refused += samples
-            .iter()
-            .filter(|sample| sample.series.name == "answer")
-            .count() as u64;
+        let pages = samples.iter().filter(|one| one.series.name == "answer");
+        for page in pages {
+            self.run(stream).history.refused += 1;
+            if let Some(number) = page.value() {
+                self.note_arrived_scrape(stream, number);
+            }
+        }
         if stream == Stream::Samples {
             self.refused
                 .extend(samples.into_iter().map(|sample| (step, sample)));
@@ -210,11 +214,17 @@ impl Evidence {
         if scrape.item.due() > self.sources_end() {
             return;
         }
-        let history = &mut self.run(stream).history;
-        if !scrape.is_kept {
-            history.accept(scrape.item, scrape.step);
+        self.note_arrived_scrape(stream, number);
+        self.run(stream).history.store(scrape.item, step);
+    }
+
+    /// Notes that a page is in a request. So the agent has accepted it, even if the endpoint refuses it.
+    fn note_arrived_scrape(&mut self, stream: Stream, number: u64) {
+        let scrape = self.scrapes[number as usize];
+        let is_doubtful = !scrape.is_kept && scrape.item.due() <= self.sources_end();
+        if is_doubtful && self.arrived_pages.insert((stream, number)) {
+            self.run(stream).history.accept(scrape.item, scrape.step);
         }
-        history.store(scrape.item, step);
     }
 
     /// Finds the deltas that a sum has gained since the last sample of its series.

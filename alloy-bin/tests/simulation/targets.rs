@@ -149,17 +149,21 @@ impl World {
     }
 
     /// Returns true if the agent may discard this page. Its WAL refuses data until it has tried a full disk again, and
-    /// accepts none while the disk hangs. After a cut-off, it leaves a slot to the other members.
-    fn may_discard(&self, host: Host) -> bool {
+    /// accepts none while the disk hangs. After a
+    /// time without contact, it leaves a slot to the other members if it has not just scraped the target, or was cut off from it.
+    fn may_discard(&self, host: Host, step: Step, item: Item) -> bool {
+        let earlier = self.evidence.scrapes.iter().rev();
+        let mut recent = earlier.take_while(|scrape| step.at < scrape.step.at + 2 * SLOT_MS);
+        let is_new = !recent.any(|scrape| scrape.item.key == item.key && scrape.step.by == step.by);
         let hits = self.evidence.runs[&Stream::Samples].hits.iter();
         let mut current = hits.filter(|hit| self.now <= hit.fault.end() + RETRY_MS);
         current.any(|hit| {
-            hit.hosts.contains(&host)
-                && match hit.fault.kind {
-                    Kind::FullDisk | Kind::HangingDisk => true,
-                    Kind::CutOff => self.now >= hit.fault.end(),
-                    _ => false,
-                }
+            let is_hit = hit.hosts.contains(&host);
+            match hit.fault.kind {
+                Kind::FullDisk | Kind::HangingDisk => is_hit,
+                Kind::CutOff if is_hit && self.now >= hit.fault.end() => true,
+                kind => kind.is_partition() && is_new,
+            }
         })
     }
 
@@ -169,7 +173,7 @@ impl World {
             item,
             step,
             host,
-            is_kept: !self.may_discard(host),
+            is_kept: !self.may_discard(host, step, item),
             clock_offset_ms: self.machines[host].clock_offset_ms,
         });
         self.trace(format_args!("m{host} scrapes {item:?}: answer {number}"));
