@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::content::Content;
 use super::disk::{self, Seen};
 use super::follower::{Chunk, Ending, Extent, Follower, Limits};
-use super::ledger::Claims;
+use super::ledger::{Claims, Seat};
 use super::packed::Format;
 use super::put_off::{Ask, Asking, PutOff};
 use super::text::Encoding;
@@ -154,6 +154,8 @@ struct Open {
     copy_wait: Option<Box<CopyWait>>,
     /// The time since which a later file waits for this one to become quiet.
     superseded_since: Option<Instant>,
+    /// The right to linger, from the end of that wait until the file is left.
+    seat: Option<Seat>,
     content: Content,
     follower: Follower,
     /// The first bytes, as many as a fingerprint covers. They are kept only while there is
@@ -401,7 +403,7 @@ impl Tail {
                 || now.duration_since(self.quiet_since) >= ROTATION_GRACE;
             let has_ended = open.content.is_complete() || is_superseded && is_abandoned;
             if !has_ended {
-                if !self.has_waited_for_rotated(now) {
+                if !self.reserve_seat_after_wait(now) {
                     return Ok(self.idle(now));
                 }
                 // Its writer will finish the last lines, so they stay in the file.
@@ -422,15 +424,19 @@ impl Tail {
         }
     }
 
-    /// Returns true if the next file has waited long enough for the open one, and both can be read side by side.
-    fn has_waited_for_rotated(&self, now: Instant) -> bool {
+    /// Returns true if the next file has waited long enough for the open one, and that has got a seat to linger.
+    fn reserve_seat_after_wait(&mut self, now: Instant) -> bool {
         // The next owner of a shared file does not read on in a rotated one, so a server's old workers get their time.
         let wait = match self.claims.is_shared() {
             true => LINGER,
             false => ROTATION_WAIT_MAX,
         };
-        let since = self.state.open().and_then(|open| open.superseded_since);
-        since.is_some_and(|since| now >= since + wait) && self.claims.take_seat().is_some()
+        let is_over = |open: &&mut Open| open.superseded_since.is_some_and(|at| now >= at + wait);
+        let Some(open) = self.state.open_mut().filter(is_over) else {
+            return false;
+        };
+        open.seat = open.seat.take().or_else(|| self.claims.take_seat());
+        open.seat.is_some()
     }
 
     /// Reads the lines that no later line can continue, or that have waited long enough.

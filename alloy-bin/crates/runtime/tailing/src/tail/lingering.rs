@@ -286,9 +286,10 @@ impl Tail {
         self.position().map(|position| position.identity.inode)
     }
 
-    fn put_lingering(&mut self, slot: Slot, state: State) {
+    fn put_lingering(&mut self, slot: Slot, mut state: State) {
         self.end_lingering(slot);
-        let Some(seat) = self.claims.take_seat() else {
+        let reserved = state.open_mut().and_then(|open| open.seat.take());
+        let Some(seat) = reserved.or_else(|| self.claims.take_seat()) else {
             return report(&TOO_MANY, self.claims.path.display());
         };
         let mut tail = Tail {

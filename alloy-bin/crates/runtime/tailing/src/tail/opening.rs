@@ -391,6 +391,7 @@ impl Open {
             unended: None,
             copy_wait: None,
             superseded_since: None,
+            seat: None,
             content: opened.content,
             follower,
             head: opened.head,

@@ -59,3 +59,17 @@ fn a_busy_rotated_file_is_not_left_if_it_could_not_be_read_on() {
     let _seats = Vec::from_iter(std::iter::from_fn(|| world.tail().claims.take_seat()));
     assert_eq!(world.wait_of_new_file(), None);
 }
+
+#[test]
+fn a_busy_rotated_file_keeps_the_last_seat_from_other_files() {
+    let mut world = World::rotated("new\n");
+    let mut seats = Vec::from_iter(std::iter::from_fn(|| world.tail().claims.take_seat()));
+    assert_eq!(world.wait_of_new_file(), None);
+    seats.pop();
+    let now = world.now;
+    assert!(world.tail().reserve_seat_after_wait(now));
+    assert!(world.tail().claims.take_seat().is_none());
+    world.append("app.log.1", "ld\n");
+    assert_eq!(world.lines_now(), ["old", "new"]);
+    assert_eq!(world.tail().lingering_positions().count(), 1);
+}
