@@ -183,7 +183,7 @@ fn spreads_of_a_fault_keep_shares_even_and_healthy_data_fresh() {
 #[test]
 #[ignore = "more seeds; .ci/run --full has it"]
 fn random_spreads_of_a_fault_have_the_same_properties_at_real_stores() {
-    Properties.check_seeds(0..2, schedules::spread);
+    Properties.check_seeds(0..4, schedules::spread);
 }
 
 #[test]

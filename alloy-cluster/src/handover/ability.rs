@@ -51,6 +51,11 @@ impl Failures {
         self.failing_since.is_some()
     }
 
+    /// Returns the time at which this node has last got its keys back.
+    pub(super) fn recovered_at(&self) -> Option<Instant> {
+        self.recovered_at
+    }
+
     /// Notes a failure, and returns the ability after it. `best_other` is the best ability among the other members.
     pub(super) fn fail(
         &mut self,

@@ -1001,7 +1001,11 @@ impl Workload for Handover {
         let room = PINS_MAX.saturating_sub(self.pinned());
         let mut taken = Vec::new();
         let mut sum = 0.0;
-        for offer in keys {
+        // Keys that have just come back have no costs yet, so this node only seems to have room.
+        let back_for = self.placer.recovered_at().map(|at| now - at);
+        let is_measured =
+            |offer: &&KeyCost| back_for.is_none_or(|time| time >= offer.time_to_measure());
+        for offer in keys.iter().filter(is_measured) {
             let overrides = self.placer.overrides();
             let is_free = |&key: &Key| {
                 let leaves_zone = self.placer.is_in_zone(from, key)

@@ -471,6 +471,10 @@ impl Placer {
         self.ability != Ability::Able || self.failures.is_failing()
     }
 
+    pub(super) fn recovered_at(&self) -> Option<Instant> {
+        self.failures.recovered_at()
+    }
+
     /// Returns the best ability among the members that could take over keys of this node.
     fn best_other(&self) -> Option<Ability> {
         self.key_sets.best_ability().filter(|_| self.all_skip)

@@ -2,12 +2,12 @@
 //! moves. Failures are handled as without it.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use alloy_cluster::testing::{Network, NetworkOptions};
-use alloy_cluster::{Key, NodeName, Origin, Phase};
+use alloy_cluster::{Handover, Key, NodeName, Origin, Phase};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -381,6 +381,38 @@ fn a_paused_member_that_may_shed_gives_keys_to_those_that_are_not_paused() {
     assert!(busiest <= 1.25, "{busiest}");
     let (moves, busiest) = check(&["node-0", "node-1", "node-2", "node-3"]);
     assert!(moves == 0 && busiest > 3.0, "{moves} moves, {busiest}");
+}
+
+#[test]
+fn a_member_that_can_work_again_takes_keys_only_when_it_has_measured_its_own() {
+    for seed in seeds(4) {
+        let light = Arc::new(OnceLock::<Vec<Key>>::new());
+        let cost = {
+            let light = light.clone();
+            move |key| match light.get() {
+                Some(light) if light.contains(&key) => 0.1,
+                _ => 1.0,
+            }
+        };
+        let mut network = network(seed, 90, cost.clone());
+        network.work_every(15 * SECOND);
+        start(&mut network, 3);
+        let mut report = |report: fn(&mut Handover, Instant), seconds| {
+            for _ in 0..seconds {
+                network.with_handover("node-0", report);
+                network.run_for(SECOND, |_| {});
+            }
+            network.handover("node-0").pinned()
+        };
+        assert_eq!(report(Handover::report_failure, 120), 0);
+        assert_eq!(report(Handover::report_success, 35), 0, "seed {seed}");
+        let actors = network.actors().into_iter();
+        let keys = actors.filter(|(_, actors)| actors[0].as_str() == "node-0");
+        light.set(keys.map(|(key, _)| key).collect()).unwrap();
+        network.run_for(300 * SECOND, |_| {});
+        let after = busiest(&network, cost);
+        assert!(after <= 1.10, "seed {seed}: {after}");
+    }
 }
 
 #[test]

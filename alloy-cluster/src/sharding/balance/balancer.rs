@@ -17,7 +17,7 @@ use crate::timeouts::ROUND_INTERVAL;
 /// Age from which a member's load no longer counts, in tenths of a second.
 const AGE_MAX: u16 = 600;
 /// The shortest interval in which the times below are counted. Costs are sampled at most this often.
-const INTERVAL_MIN: Duration = Duration::from_secs(4);
+pub(super) const INTERVAL_MIN: Duration = Duration::from_secs(4);
 /// After a change of the members, no key moves until the new owners have measured their keys: for this time, or for
 /// two intervals. A member that restarts is usually back by then.
 const SETTLING_MIN: Duration = Duration::from_secs(30);

@@ -1,7 +1,8 @@
 //! [`Workload`]: the keys of one member, as its balancer sees them.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use super::balancer::INTERVAL_MIN;
 use super::cost::{Cost, bounded};
 use crate::membership::NodeName;
 use crate::sharding::Key;
@@ -109,6 +110,12 @@ impl KeyCost {
         whole.cost = whole.cost.scaled(sum / whole.cost.mean);
         whole.excluded = Vec::from_iter(parts.iter().flat_map(|part| part.excluded.clone()));
         whole
+    }
+
+    /// Returns the time in which a member gets keys like this one, works on each, and samples the costs.
+    pub(crate) fn time_to_measure(&self) -> Duration {
+        let interval = Duration::try_from_secs_f32(self.cost.interval_seconds).unwrap_or_default();
+        interval.max(INTERVAL_MIN).saturating_add(2 * INTERVAL_MIN)
     }
 
     /// Returns the key.
