@@ -22,6 +22,7 @@ pub struct Slot {
     /// The time for which the record stands, in milliseconds.
     pub time: u64,
     /// The number of items in the record. A record is no duplicate of a smaller one, such as a failed scrape.
+    /// With 0 it is no duplicate of any record, and makes none.
     pub items: u32,
 }
 

@@ -32,7 +32,7 @@ use alloy_component::{
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{
-    Collect, Lanes, OtlpBatch, Page, SampleBatch, Signal, metrics, shared_lane, write_metrics,
+    Collect, Lanes, OtlpBatch, Page, SampleBatch, Signal, metrics, pushed_lane, write_metrics,
 };
 use alloy_otlp_core::internal::fitting_otlp_parts;
 use alloy_otlp_core::{Deltas, PrometheusOptions, Resource, Translated, Writer};
@@ -293,7 +293,7 @@ impl Bridge {
         let (attempt, mut result) = (Attempt::current(), Ok(()));
         for (index, mut resource) in Resource::all(&batch.body).enumerate() {
             if let Some(share) = share {
-                resource.lane = shared_lane(resource.lane ^ share.destination);
+                resource.lane = pushed_lane(resource.lane ^ share.destination);
             }
             let mut stripe = self.stripes[(resource.lane % STRIPES as u64) as usize]
                 .lock()

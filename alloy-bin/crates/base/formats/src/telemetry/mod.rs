@@ -38,6 +38,8 @@ pub use crate::{metrics, write_metrics};
 pub use definition::{LabelValues, Metric, MetricValue};
 pub use known_series::{ByGroup, KnownSamples, Place, ReadParts, ReadSeries, SeriesId};
 pub use labels::{LabelName, Labels, LabelsRef};
+#[doc(hidden)]
+pub use lane::{is_pushed_lane, pushed_lane, salted_lane};
 pub use lane::{is_shared_lane, lane_key, shared_lane};
 pub use lanes::Lanes;
 pub use logs::{LogBatch, LogEntry, LogStream, Origin, TENANT_LABEL};

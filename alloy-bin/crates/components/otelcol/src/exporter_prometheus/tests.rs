@@ -8,6 +8,7 @@ mod members;
 #[derive(Default)]
 struct Script {
     taken: Mutex<Vec<(String, f64)>>,
+    lanes: Mutex<Vec<u64>>,
     refuses: Mutex<bool>,
 }
 
@@ -31,6 +32,7 @@ impl Consumer<SampleBatch> for Script {
             )
         });
         self.taken.lock().unwrap().extend(all);
+        self.lanes.lock().unwrap().push(batch.lane());
         Ok(())
     }
 }

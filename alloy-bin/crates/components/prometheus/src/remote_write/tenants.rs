@@ -7,8 +7,7 @@ use std::time::Instant;
 use alloy_component::{Condition, Fault, Reason};
 use alloy_delivery::Piece;
 use alloy_formats::telemetry::{
-    ByGroup, KnownSamples, Labels, LabelsRef, Lanes, Partition, SampleBatch, is_shared_lane,
-    shared_lane,
+    ByGroup, KnownSamples, Labels, LabelsRef, Lanes, Partition, SampleBatch, salted_lane,
 };
 
 pub(super) const INVALID_TENANT: Reason = Reason::lost(
@@ -70,12 +69,7 @@ impl Tenants {
         for (tenant, own) in &mut batches {
             let name = Labels::new(tenant.as_deref().map(|name| ("tenant", name)));
             let salt = tenant.as_ref().map_or(0, |_| name.as_ref().fingerprint());
-            let lane = batch.lane() ^ salt;
-            own.set_lane(if is_shared_lane(batch.lane()) {
-                shared_lane(lane)
-            } else {
-                lane
-            });
+            own.set_lane(salted_lane(batch.lane(), salt));
             own.set_source(batch.source() ^ salt);
         }
         batches

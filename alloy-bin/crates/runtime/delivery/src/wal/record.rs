@@ -20,13 +20,16 @@
 //!
 //! Version 5 is like version 4, but has only the difference of its points from the values of the base, the *reference*.
 //! Version 6 is the copy of such a base. It ends with the reference, and with the length u32 of that.
+//!
+//! The lane of pushed samples is stored with its own mark, which only `slot` reads. For everything else it is the shared
+//! lane of its key, under which other members and earlier versions know it.
 
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 
 use alloy_cluster::delivery::Slot;
-use alloy_formats::telemetry::Origin;
+use alloy_formats::telemetry::{Origin, is_pushed_lane, shared_lane};
 use alloy_formats::{pack_difference, reference_of_request, unpack_difference};
 use alloy_wal::Position;
 
@@ -181,7 +184,7 @@ impl Piece {
         let piece = Piece {
             tenant: (!tenant.is_empty()).then(|| tenant.into()),
             items: u32::from_le_bytes(header[4..8].try_into().ok()?),
-            lane: u64::from_le_bytes(header[8..16].try_into().ok()?),
+            lane: lane(header)?,
             newest_ms: i64::from_le_bytes(header[16..24].try_into().ok()?),
             origin: match origin {
                 Some(origin) => Some(origin?),
@@ -203,11 +206,7 @@ pub(crate) struct Flow {
 
 /// Returns the flow of a record without decoding the rest.
 pub(crate) fn flow(record: &[u8]) -> Option<Flow> {
-    let lane = record
-        .get(8..)?
-        .first_chunk()
-        .copied()
-        .map(u64::from_le_bytes)?;
+    let lane = lane(record)?;
     let tenant =
         std::str::from_utf8(record.get(HEADER_BYTES..HEADER_BYTES + usize::from(record[1]))?)
             .ok()?;
@@ -217,12 +216,27 @@ pub(crate) fn flow(record: &[u8]) -> Option<Flow> {
     })
 }
 
-/// Returns the newest timestamp and the size of a record. Two scrapes of a target for one slot have the same.
+/// Returns the newest timestamp and the size of a record. Two scrapes of a target for one slot have the same. Pushed
+/// samples have the size 0, because their timestamp does not make them duplicates.
 pub(crate) fn slot(record: &[u8]) -> Option<Slot> {
-    Some(Slot {
-        items: record.get(4..)?.try_get_u32_le().ok()?,
-        time: record.get(16..)?.try_get_i64_le().ok()?.max(0) as u64,
+    let items = match is_pushed_lane(stored_lane(record)?) {
+        true => 0,
+        false => record.get(4..)?.try_get_u32_le().ok()?,
+    };
+    let time = record.get(16..)?.try_get_i64_le().ok()?.max(0) as u64;
+    Some(Slot { items, time })
+}
+
+fn lane(record: &[u8]) -> Option<u64> {
+    let stored = stored_lane(record)?;
+    Some(match is_pushed_lane(stored) {
+        true => shared_lane(stored),
+        false => stored,
     })
+}
+
+fn stored_lane(record: &[u8]) -> Option<u64> {
+    record.get(8..)?.try_get_u64_le().ok()
 }
 
 /// Returns true if the record has lines of a shared file.
@@ -335,7 +349,7 @@ fn decode_origin(mut bytes: Bytes) -> Option<Origin> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use alloy_formats::telemetry::{Labels, SampleBatch};
+    use alloy_formats::telemetry::{Labels, SampleBatch, pushed_lane};
     use alloy_formats::{
         Changes, RemoteWriteEncoder, compress, hex, pack_samples, raw_samples, reference_samples,
     };
@@ -418,6 +432,26 @@ mod tests {
             }
         }
         assert!(Piece::decode(&Bytes::from_static(&[9; 40])).is_none());
+    }
+
+    #[test]
+    fn pushed_samples_have_the_lane_of_earlier_versions_and_are_no_scrape() {
+        for (lane, items) in [(shared_lane(7), 3), (pushed_lane(7), 0)] {
+            let piece = Piece {
+                lane,
+                items: 3,
+                newest_ms: 4,
+                tenant: None,
+                origin: None,
+                series: None,
+                body: Bytes::from_static(b"body"),
+            };
+            let record = Bytes::from(piece.encode(Refers::Nothing));
+            let back = Piece::decode(&record).expect("same version").0;
+            assert_eq!((back.lane, back.items), (shared_lane(7), 3));
+            assert_eq!(flow(&record).map(|flow| flow.lane), Some(shared_lane(7)));
+            assert_eq!(slot(&record), Some(Slot { time: 4, items }));
+        }
     }
 
     /// The bytes are those that this version has written. Later versions must still read them.

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use super::*;
+use alloy_formats::telemetry::is_pushed_lane;
 use alloy_ownership::{ClusterFlags, Ownership, start};
 
 struct Member {
@@ -58,6 +59,8 @@ impl Member {
 
     /// Returns the values of the resource "two" that this member has written since the last call.
     fn written(&self) -> Vec<f64> {
+        let lanes = std::mem::take(&mut *self.script.lanes.lock().unwrap());
+        assert!(lanes.into_iter().all(is_pushed_lane), "they are no scrapes");
         let taken = std::mem::take(&mut *self.script.taken.lock().unwrap());
         taken
             .into_iter()

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use alloy_formats::telemetry::{SeriesId, is_shared_lane, shared_lane};
+use alloy_formats::telemetry::{
+    SeriesId, is_pushed_lane, is_shared_lane, pushed_lane, shared_lane,
+};
 
 /// Returns a batch with a series for each value of the label `team`.
 fn batch(teams: &[&str]) -> SampleBatch {
@@ -58,6 +60,18 @@ fn each_tenant_gets_its_series_and_a_name_that_is_none_costs_only_its_own() {
         assert_eq!(counts, [("-", 1), ("b", 2), ("grün", 1)]);
         assert!(records[1].2.contains("team"));
         assert_eq!(made.invalid_tenants.map(|(samples, _)| samples), Some(3));
+    }
+}
+
+#[test]
+fn the_records_of_each_tenant_still_show_whether_their_samples_were_pushed() {
+    let shaping = shaping("tenant_label = \"team\"", &[]);
+    for lane in [shared_lane(7), pushed_lane(7)] {
+        let mut batch = batch(&["a", "b", ""]);
+        batch.set_lane(lane);
+        let pieces = shaping.pieces(&[&batch], Message::First, &mut Made::default());
+        let are_pushed = Vec::from_iter(pieces.iter().map(|piece| is_pushed_lane(piece.lane)));
+        assert_eq!(are_pushed, [lane == pushed_lane(7); 3]);
     }
 }
 
