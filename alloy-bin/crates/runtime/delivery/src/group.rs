@@ -8,6 +8,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::{EndpointBlock, Error, Options, Outbox, Piece, Policy, WhenFull};
+use crate::cluster::file_order::FileOrder;
 use crate::wal::backlog::{Backlog, Hindrance};
 use crate::wal::unowned::Unowned;
 use alloy_cluster::timeouts::{ANSWER_TIMEOUT, FLUSH_TIMEOUT};
@@ -305,11 +306,16 @@ async fn watch_log(outbox: Outbox) {
     }
 }
 
-fn hindrance(outbox: &Outbox) -> Hindrance {
+pub(crate) fn hindrance(outbox: &Outbox) -> Hindrance {
     let status = outbox.logs.link.get().map(|link| link.lock().status());
     let is_held = status.is_some_and(|status| status.held_records > 0);
-    if is_held && !outbox.sender.endpoint_status().is_away() {
+    let files = outbox.sender.delivery.files.as_ref();
+    if outbox.sender.endpoint_status().is_away() {
+        Hindrance::Endpoint
+    } else if is_held {
         Hindrance::OtherMembers
+    } else if files.is_some_and(FileOrder::waits_for_members) {
+        Hindrance::SilentMembers
     } else {
         Hindrance::Endpoint
     }

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use alloy_wal::Position;
+use tokio::time::Instant;
 
 use crate::sending::routes::Tenant;
 use crate::wal::endpoint_log::EndpointLog;
@@ -15,6 +16,9 @@ use alloy_ownership::internal::lock;
 
 /// The interval at which a record is checked while an earlier one of its file is not delivered.
 const CHECK_INTERVAL: Duration = Duration::from_millis(25);
+/// A wait of this length is for members that are silent. A successor gets 2 s to confirm a record, and after 3 s the wait
+/// can begin anew.
+const LONG_WAIT: Duration = Duration::from_millis(2500);
 /// The batches of a file that the ownership module announces at once. Later ones wait for the oldest.
 const BATCHES_MAX: usize = 256;
 
@@ -23,6 +27,8 @@ pub(crate) struct FileOrder {
     pub(crate) clearance: Arc<dyn Clearance>,
     endpoint_log: Arc<EndpointLog>,
     files: Mutex<Files>,
+    /// The last time at which a record has waited long for other members.
+    waited_at: Mutex<Option<Instant>>,
 }
 
 /// The records of each file that are read and not reported as delivered. The window of the log limits their number.
@@ -50,6 +56,7 @@ impl FileOrder {
             clearance,
             endpoint_log,
             files: Mutex::default(),
+            waited_at: Mutex::default(),
         }
     }
 
@@ -83,12 +90,28 @@ impl FileOrder {
         loop {
             let oldest = self.report(&mut lock(&self.files), origin.key);
             if oldest.is_none_or(|oldest| oldest == BatchId::of(origin)) {
-                return self.clearance.clear(origin).await;
+                return tokio::select! {
+                    biased;
+                    clear = self.clearance.clear(origin) => clear,
+                    never = self.note_long_wait() => never,
+                };
             }
             if let Some(clear) = self.clearance.try_clear(origin) {
                 return clear;
             }
             tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    /// Returns true if a record waits for members that are silent, or has just done so.
+    pub(crate) fn waits_for_members(&self) -> bool {
+        lock(&self.waited_at).is_some_and(|at| at.elapsed() < 2 * LONG_WAIT)
+    }
+
+    async fn note_long_wait(&self) -> Clear {
+        loop {
+            tokio::time::sleep(LONG_WAIT).await;
+            *lock(&self.waited_at) = Some(Instant::now());
         }
     }
 

@@ -31,12 +31,20 @@ const WAITS: Fault = Fault::warning(
     "Start the members that are gone with their volumes, or run `alloy cluster stop-waiting MEMBER`. Check the backlogs of the others.",
 )
 .symptom();
+const FILES_WAIT: Fault = Fault::warning(
+    "Backlog",
+    "the endpoint is not at fault: lines of shared files wait, because members that may read them too do not answer",
+    "Check the other members, and the network between them. The lines stay in the WAL.",
+)
+.symptom();
 
 /// The reason why the records of a log are not delivered yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Hindrance {
     Endpoint,
     OtherMembers,
+    /// Lines of shared files wait for an answer of other members.
+    SilentMembers,
 }
 
 /// The recent sizes of a log's backlog, in bytes.
@@ -62,8 +70,10 @@ impl Backlog {
             roughly(log.lag.as_secs()),
             log.lag_bytes
         );
-        if hindrance == Hindrance::OtherMembers {
-            return Some((WAITS, behind));
+        match hindrance {
+            Hindrance::OtherMembers => return Some((WAITS, behind)),
+            Hindrance::SilentMembers => return Some((FILES_WAIT, behind)),
+            Hindrance::Endpoint => {}
         }
         if log.lag_bytes <= bytes_then {
             return Some((STAYS, behind));

@@ -4,6 +4,8 @@ use async_trait::async_trait;
 use tokio::sync::RwLock;
 
 use super::*;
+use crate::group::hindrance;
+use crate::wal::backlog::Hindrance;
 use alloy_formats::telemetry::{LogBatch, LogEntry, LogStream, Origin};
 use alloy_formats::{LOKI_PUSH_HEADERS, LokiPushEncoder, join_streams};
 
@@ -114,6 +116,7 @@ async fn only_lines_of_other_streams_pass_a_shared_file_that_waits() {
     outbox.accept(&[lines(&["c"], 7)]).await.unwrap();
     world.counts(|counts| counts.lines >= 3).await;
     assert_eq!(stored(&world), [[2, 6, 7]]);
+    assert_eq!(hindrance(&outbox), Hindrance::SilentMembers);
     drop(silence);
     world.counts(|counts| counts.lines >= 8).await;
     sending.stop().await;
@@ -131,6 +134,7 @@ async fn a_short_wait_of_a_shared_file_costs_no_further_request() {
     outbox.accept(&pieces).await.unwrap();
     let sending = send(&outbox);
     tokio::time::sleep(Duration::from_millis(100)).await;
+    assert_eq!(hindrance(&outbox), Hindrance::Endpoint);
     drop(silence);
     let counts = world.counts(|counts| counts.lines == 2).await;
     sending.stop().await;
