@@ -313,7 +313,11 @@ impl Outbox {
             self.freed_at = now;
             self.logs.free();
             for copy in std::mem::take(&mut self.logs.unadopted) {
-                self.act(now, Action::Adopt(copy));
+                if self.dispatcher.is_reclaimed(copy) {
+                    self.logs.remove_unadopted(copy);
+                } else {
+                    self.act(now, Action::Adopt(copy));
+                }
             }
         }
     }

@@ -166,8 +166,10 @@ impl Copier {
             self.stream = None;
         }
         if is_informed && self.earlier_until.is_none() {
+            self.earlier_until = Some(now + MEMBER_TIMEOUT);
             self.inquire(context);
         }
+        let has_waited = self.earlier_until.is_some_and(|until| now >= until);
         let delivered = log.next_undelivered(0);
         let backlogs = &mut context.backlogs;
         let before = self.made.len();
@@ -193,8 +195,7 @@ impl Copier {
                     }
                 }
                 (Stage::Earlier, None) if is_informed => {
-                    let until = *self.earlier_until.get_or_insert(now + MEMBER_TIMEOUT);
-                    if now >= until || context.view.member(&made.holder).is_none() {
+                    if has_waited || context.view.member(&made.holder).is_none() {
                         backlogs.publish(now, made.id, CopyOutcome::Cancelled);
                     }
                 }
@@ -296,10 +297,10 @@ impl Copier {
     }
 
     /// Asks the holders for the outcomes of an earlier process's copies. A disk that was full can list a copy that was
-    /// deleted long ago, and that no report names.
+    /// deleted long ago, and that no report names. A holder that has failed to adopt learns that the original is back.
     fn inquire(&self, context: &mut Context) {
         for made in &self.made {
-            if made.is_undecided(context) {
+            if made.stage == Stage::Earlier {
                 context.send(&made.holder, &Message::Inquiry { id: made.id });
             }
         }

@@ -31,6 +31,8 @@ const NO_ROOM: &str = "its WAL has no room";
 pub(super) struct Copies {
     by_id: BTreeMap<CopyId, HeldCopy>,
     ended: VecDeque<CopyId>,
+    /// The last copies whose owners have restarted with the originals, each with the new process.
+    reclaimed: VecDeque<(CopyId, Node)>,
     /// The time from which a copy that was found on the disk may be adopted. The first member that answers after a start
     /// may be new, too, and know nothing of the copy's owner. All are asked at once, so the other answers follow closely.
     found_adoptable_at: Option<Instant>,
@@ -207,6 +209,20 @@ impl Copies {
                 Work::None => {}
             }
         }
+    }
+
+    /// Notes that the owner of a copy has asked for its outcome, which shows that it has its disk.
+    pub(super) fn handle_inquiry(&mut self, id: CopyId, from: Node) {
+        self.reclaimed.retain(|(other, _)| *other != id);
+        self.reclaimed.push_front((id, from));
+        self.reclaimed.truncate(ENDED_MAX);
+    }
+
+    /// Returns true if a member in the view has the original of a copy, and sends it because the copy is cancelled.
+    pub(super) fn is_reclaimed(&self, context: &Context, id: CopyId) -> bool {
+        let mut owners = self.reclaimed.iter().filter(|(other, _)| *other == id);
+        context.backlogs.outcome(id) == Some(CopyOutcome::Cancelled)
+            && owners.any(|(_, owner)| context.is_present(owner))
     }
 
     pub(super) fn contains(&self, id: CopyId) -> bool {

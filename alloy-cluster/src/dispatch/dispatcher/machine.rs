@@ -219,7 +219,12 @@ impl Dispatcher {
                     log.copier.handle_refused(context, id, &reason);
                 }
             }
-            Some(Message::Inquiry { id }) => self.cancel_if_unknown(id),
+            Some(Message::Inquiry { id }) => {
+                if let Some(owner) = context.view.member(from) {
+                    self.copies.handle_inquiry(id, owner.node.clone());
+                }
+                self.cancel_if_unknown(id);
+            }
             None => {}
         }
     }
@@ -540,6 +545,11 @@ impl Dispatcher {
     #[cfg(feature = "tokio")]
     pub(crate) fn set_jobs_failing_for(&mut self, time: Duration) {
         self.health.jobs_failing_for = time;
+    }
+
+    /// Returns true if a copy whose adoption has failed is not needed any more, because its owner is back with the original.
+    pub(crate) fn is_reclaimed(&self, copy: CopyName) -> bool {
+        self.copies.is_reclaimed(&self.context, copy.id)
     }
 
     pub(crate) fn view(&self) -> &View {

@@ -18,7 +18,7 @@ const CONSUMER: &str = "destination";
 pub(super) struct Logs {
     pub(super) folder: Box<dyn LogFolder>,
     open: BTreeMap<Place, OpenLog>,
-    /// The copies whose adoption has failed, as on a full disk. It is tried again.
+    /// The copies whose adoption has failed, as on a full disk. It is tried again, unless their owners return.
     pub(super) unadopted: Vec<CopyName>,
 }
 
@@ -96,6 +96,13 @@ impl Logs {
     pub(super) fn remove(&mut self, place: Place) -> io::Result<()> {
         self.open.remove(&place);
         self.folder.remove(place)
+    }
+
+    /// Deletes a copy whose adoption has failed before or after its renaming.
+    pub(super) fn remove_unadopted(&mut self, copy: CopyName) {
+        // It is in one of these places. The next start finds a log that could not be deleted.
+        _ = self.remove(Place::Copy(copy));
+        _ = self.remove(Place::Adopted(copy));
     }
 
     /// Frees the delivered records of the logs of other members.
