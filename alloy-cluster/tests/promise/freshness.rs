@@ -5,10 +5,13 @@ use std::ops::RangeInclusive;
 
 use alloy_cluster::Key;
 
-use super::history::{KEYS, Ms};
+use super::history::{Item, KEYS, Ms, Step};
 use super::run::{Hit, LOOK_MS, Run, SLOW_ANSWER_MS, SLOW_SENDER_MS};
 use super::schedule::Kind;
 use super::times::{DETECTION_MS, ISOLATION_MS, RELIEF_MS, TAKEOVER_MS, UNLISTED_MS};
+
+/// The longest time from a delivery to the report that its keys have left the backlog.
+const REPORT_MS: Ms = 500;
 
 /// The times in which the rule does not hold for each key, in the order of their beginnings.
 pub(crate) struct Exceptions(Vec<Vec<RangeInclusive<Ms>>>);
@@ -73,7 +76,7 @@ impl Exceptions {
             return;
         }
         let at = hit.fault.at;
-        let backlog = hit.backlog(run);
+        let backlog = [hit.backlog(run), unreported(hit, run)].concat();
         let shared = backlog.iter().filter(|item| item.key < KEYS);
         let Some(oldest) = shared.map(|item| item.due()).min() else {
             return;
@@ -81,6 +84,18 @@ impl Exceptions {
         let until = (noticed + 2000 + 2 * at.saturating_sub(oldest)).min(return_of_all(hit, run));
         self.add(backlog.iter().map(|item| item.key), at..=until);
     }
+}
+
+/// Returns the items of the members' backlog that they have delivered just before they were hit. Their last report still has
+/// these, so no other member can tell them from the rest.
+fn unreported(hit: &Hit, run: &Run) -> Vec<Item> {
+    let times = hit.fault.at.saturating_sub(REPORT_MS)..=hit.fault.at;
+    let is_last = |step: &Step| hit.processes.contains(&step.by) && times.contains(&step.at);
+    let items = run.history.items.iter();
+    let stored = items.filter(|(item, life)| {
+        hit.backlog_keys.contains(&item.key) && life.stored.iter().any(is_last)
+    });
+    stored.map(|(item, _)| *item).collect()
 }
 
 /// Returns the time by which the members of a backlog and its holders are known to be back with their disks.

@@ -6,12 +6,13 @@ use super::run::Run;
 use super::schedule::Kind;
 
 /// The seed of a listed schedule, and the kind of fault that its limit rests on.
-const LIMITS: [(u64, Kind); 5] = [
+const LIMITS: [(u64, Kind); 6] = [
     (910_233, Kind::Split),
     (913_314, Kind::CutOff),
     (915_175, Kind::NoEndpoint),
     (915_277, Kind::Stall),
     (918_000, Kind::LostNode),
+    (1_210_525, Kind::CutOff),
 ];
 
 fn run_of(seed: u64) -> Run {
@@ -42,4 +43,19 @@ fn a_limit_needs_its_fault_and_hides_no_further_harm() {
             "{seed} hides repeats"
         );
     }
+}
+
+#[test]
+fn a_delivery_long_before_a_death_excuses_no_wait() {
+    let mut run = run_of(1_210_525);
+    let death = run.hits.iter().find(|hit| hit.fault.kind == Kind::LostDisk);
+    let at = death.unwrap().fault.at;
+    let lives = run.history.items.values_mut();
+    for step in lives.flat_map(|life| &mut life.stored) {
+        if (at - 1000..=at).contains(&step.at) {
+            step.at -= 1000;
+        }
+    }
+    let violations = SUITE.check(&run).violations;
+    assert!(violations.iter().any(|one| one.starts_with("Late")));
 }
