@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use crate::clients::{SECOND_SPAN, SERIES_DELTAS, error_span, push_time};
-use crate::configuration::DECISION_WAIT_MS;
+use crate::configuration::{DECISION_WAIT_MS, REFRESH_MS};
 use crate::evidence::Stream;
 use crate::files::SHARED_FILES;
 use crate::promise::budgets::table::{self, Cause, DAMAGE, NO_POSITION, OVERLAP, SPLIT};
@@ -17,7 +17,11 @@ use crate::promise::times::{ABSENCE_MS, DETECTION_MS, LAST_MS, PAUSE_MS, TAKEOVE
 /// The number of members that save the position of a shared file.
 const POSITION_HOLDERS: usize = 3;
 
+/// The time in which the members learn which targets another one lists.
+const ROUND_MS: Ms = 2000;
+
 const WRONG_CLOCK: &str = "Smaller cases: a clock is wrong";
+const RELISTED: &str = "Smaller cases: a member lists a target again as its owner fails";
 const UNSYNCED: &str = "Lines of files: the power fails beside a slow disk, or right after a kill";
 
 const _: () = assert!(DECISION_WAIT_MS == table::DECISION_WAIT_MS);
@@ -94,7 +98,10 @@ fn of_samples(run: &Run) -> Vec<Budget> {
             let is_near = (at - SLOT_MS..=until).contains(&item.due());
             is_near && steps.len() > 1 && steps.iter().any(|step| hit.processes.contains(&step.by))
         });
+        let mut thrice = twice.clone();
+        thrice.retain(|item| is_taken_after_relisting(run, *item));
         budgets.push(Budget::new(hit.failure(), Harm::Doubled, twice));
+        budgets.push(Budget::new(hit.cause(RELISTED), Harm::Doubled, thrice));
     }
     for hit in run
         .hits
@@ -134,6 +141,18 @@ fn of_samples(run: &Run) -> Vec<Budget> {
         }
     }
     budgets
+}
+
+/// Returns true if three members have scraped a slot, and the others could not know yet that one of them lists the target again.
+/// That one has no copy of the target's state, and they take it for no possible owner.
+fn is_taken_after_relisting(run: &Run, item: Item) -> bool {
+    let steps = &run.history.items[&item].accepted;
+    let is_relisting = |hit: &Hit| {
+        let times = hit.fault.end()..=hit.fault.end() + REFRESH_MS + ROUND_MS;
+        let mut own = steps.iter().filter(|step| hit.processes.contains(&step.by));
+        hit.fault.kind == Kind::Unlisted && own.any(|step| times.contains(&step.at))
+    };
+    steps.len() > 2 && run.hits.iter().any(is_relisting)
 }
 
 /// Returns the single slots between two owners of a target. One whose clock is behind does not catch up on them.

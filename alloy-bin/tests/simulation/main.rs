@@ -97,7 +97,7 @@ use ordinary_days::{OrdinaryDays, RareDays};
 use partial_outages::PartialOutages;
 use promise::budgets::Rules;
 use promise::checker::{self, Verdict};
-use promise::history::{Item, Ms};
+use promise::history::{Item, Life, Ms, Step};
 use promise::record::Record;
 use promise::schedule::{END, FAULTS_END, SOURCES_END, Schedule};
 use promise::seeds::Simulation;
@@ -327,6 +327,32 @@ fn a_postponed_drop_excuses_no_slot_after_the_takeover() {
             .iter()
             .any(|one| one.starts_with("Samples Missed"))
     );
+}
+
+#[test]
+#[ignore = "tests the checker; .ci/run has it"]
+fn a_third_scrape_of_a_slot_is_excused_only_just_after_its_target_is_listed_again() {
+    let text = "seed 8, 3 members, until 45000 ms
+                15000 to 30000 ms: Unlisted (1)
+                31000 to 40000 ms: Kill (2)";
+    let evidence = simulate(&Schedule::parse(text).unwrap()).evidence;
+    for (at, repeats, is_excused) in [(34_000, 2, true), (34_001, 2, false), (34_000, 3, false)] {
+        let mut run = evidence.runs[&Stream::Samples].clone();
+        let [relisting, killed] = [0, 1].map(|hit| *run.hits[hit].processes.first().unwrap());
+        let mut lives = run.history.items.iter().rev();
+        let is_last = |life: &Life| matches!(life.accepted[..], [one] if one.by == killed);
+        let item = *lives
+            .find(|(item, life)| item.due() > 27_000 && is_last(life) && life.stored.len() == 1)
+            .unwrap()
+            .0;
+        for _ in 0..repeats {
+            let step = Step { at, by: relisting };
+            run.history.accept(item, step);
+            run.history.store(item, step);
+        }
+        let violations = checker::check(&run, &costs::rules(Stream::Samples)).violations;
+        assert_eq!(violations.is_empty(), is_excused, "{violations:?}");
+    }
 }
 
 #[test]
