@@ -18,7 +18,7 @@ from .evidence import (
     Evidence,
     Push,
 )
-from .limits import TOLERATED_STALL_S
+from .limits import FLIGHT_S, TOLERATED_STALL_S
 
 
 class Harm(enum.StrEnum):
@@ -95,13 +95,20 @@ def of_slots(evidence: Evidence, target: int) -> Iterator[Difference]:
 
 
 def refused_members(evidence: Evidence, target: int, due: float) -> set[str]:
-    """Returns the members from which Prometheus has refused a sample of this slot."""
+    """Returns the members from which Prometheus has refused a sample of this slot, because it had this slot or a later one."""
+    refused, overtaking = [], []
+    for write in evidence.writes:
+        ages = [round(one.at - due, 3) for one in write.samples if one.target == target]
+        if write.is_taken and any(age >= 0 for age in ages):
+            overtaking.append(write)
+        if not write.is_taken and any(0 <= age < INTERVAL_S for age in ages):
+            refused.append(write)
+    # The answers to two members can be noted in either order.
     return {
         write.member
-        for write in evidence.writes
-        if not write.is_taken
-        for sample in write.samples
-        if sample.target == target and 0 <= round(sample.at - due, 3) < INTERVAL_S
+        for write in refused
+        for other in overtaking
+        if other.at <= write.at + (0 if other.member == write.member else FLIGHT_S)
     }
 
 
