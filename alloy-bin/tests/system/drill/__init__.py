@@ -13,7 +13,7 @@
 | `reported.py` | where the losses that members report differ from the real ones |
 | `hits.py` | the members and targets that each fault has touched |
 | `limits.py`, `table.py` | the tables of times and budgets, which the simulations have, too |
-| `budgets.py`, `partition_limits.py` | what each fault may cost |
+| `budgets.py`, `partition_limits.py`, `restart_limits.py` | what each fault may cost |
 | `checker.py` | which budget pays for each difference, and the age of each target's newest sample |
 | `injection.py` | the test of the checker |
 | `verdict.py` | the report of a run |

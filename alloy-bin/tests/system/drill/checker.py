@@ -13,6 +13,7 @@ from .evidence import INTERVAL_S, TARGETS, Arrival, Evidence
 from .hits import Timeline
 from .limits import DELAY_S
 from .partition_limits import partition_limits
+from .restart_limits import restart_limits
 
 
 @dataclasses.dataclass(frozen=True)
@@ -42,6 +43,7 @@ class Checker:
             cause = f"{' '.join([hit.kind, *sorted(hit.members)])} at {hit.begin - evidence.begin:.1f} s"
             self.causes |= dict.fromkeys(budgets(hit, timeline), cause)
             self.causes |= dict.fromkeys(partition_limits(hit, timeline), cause)
+            self.causes |= dict.fromkeys(restart_limits(hit, timeline), cause)
         self.budgets: dict[Harm, list[Budget]] = collections.defaultdict(list)
         for budget in sorted(self.causes, key=lambda budget: budget.end):
             self.budgets[budget.harm].append(budget)
