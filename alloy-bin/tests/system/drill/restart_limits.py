@@ -3,9 +3,9 @@
 from collections.abc import Iterator
 
 from . import table
-from .budgets import TRACES, Budget, grant
+from .budgets import TRACES, Budget, grant, items_in
 from .differences import Harm
-from .evidence import DECISION_WAIT_S
+from .evidence import DECISION_WAIT_S, DELTA_S, INTERVAL_S
 from .hits import Hit, Timeline
 from .limits import FLIGHT_S
 
@@ -16,6 +16,8 @@ START_DECISION_S = 10
 def restart_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
     if hit.kind == "killed":
         yield from traces_of_earlier_kills(hit, timeline)
+    if hit.kind == "stopped":
+        yield from backlog_of_last_starter(hit, timeline)
 
 
 def traces_of_earlier_kills(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
@@ -29,6 +31,22 @@ def traces_of_earlier_kills(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         begin, end, ended = kill.begin - DECISION_WAIT_S - 1, kill.begin + FLIGHT_S, kill.begin
         for harm in (Harm.SPAN_LOST, Harm.TRACE_INCOMPLETE):
             yield grant(hit.cause(table.OVERLAP), harm, TRACES, begin, end)
+
+
+def backlog_of_last_starter(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """All members stop in an outage. The first that is back waits for another one's backlog for 2 s plus twice the time that it covers."""
+    outages = timeline.during(hit.begin, hit.begin, "endpoint away")
+    starts = timeline.during(hit.begin + FLIGHT_S, hit.end, "starting")
+    if timeline.present(hit.begin + 1) or not outages or not own(hit, starts):
+        return
+    earlier = own(hit, timeline.during(outages[0].begin, hit.begin, "starting"))
+    first = max([outages[0].begin, *(start.end for start in earlier)])
+    if own(hit, starts)[-1].end <= starts[0].begin + 2 + 2 * (hit.begin - first):
+        return
+    cause, begin = hit.cause(table.NO_COPY), first - FLIGHT_S
+    scrapes, deltas = (items_in(hit.begin - begin, pause_s) for pause_s in (INTERVAL_S, DELTA_S))
+    yield grant(cause, Harm.SCRAPE_LOST, scrapes, begin, members=hit.members, needs_refusal=True)
+    yield grant(cause, Harm.DELTA_LOST, deltas, begin)
 
 
 def own(hit: Hit, others: list[Hit]) -> list[Hit]:
