@@ -610,6 +610,10 @@ def takeover(hit: Hit, timeline: Timeline) -> Delay:
     if outages and len(gone) > 1:
         covered_s = hit.begin - oldest_undelivered(hit, outages[0], timeline.evidence)
         wait_s = min(hit.end - hit.begin, BACKLOG_WAIT_S, 2 + 2 * covered_s)
+        # A holder that stalls after the fault has the whole copy, and adopts it when it continues.
+        others = [other for other in failures if other != hit]
+        if all(other.kind == "stalled" and other.begin > hit.begin for other in others):
+            wait_s = min(wait_s, max((other.end - hit.begin for other in others), default=wait_s))
     return Delay(hit.targets, hit.begin, hit.begin + wait_s + TAKEOVER_S)
 
 
