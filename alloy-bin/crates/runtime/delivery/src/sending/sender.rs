@@ -174,15 +174,24 @@ impl Sender {
     /// Sends without waiting for requests to fill up, until the records that are in the log now are
     /// delivered. Returns false if `patience` is over first.
     pub(crate) async fn flush(&self, patience: Duration) -> bool {
+        self.flush_until(tokio::time::sleep(patience)).await
+    }
+
+    /// Does the same as [`Sender::flush`], and returns false if `end` completes first.
+    pub(crate) async fn flush_until(&self, end: impl Future) -> bool {
         self.flushes.send_modify(|flushes| *flushes += 1);
         self.hurry.notify_one();
-        let delivered = tokio::time::timeout(patience, self.endpoint_log.delivered()).await;
+        let is_delivered = tokio::select! {
+            biased;
+            _ = self.endpoint_log.delivered() => true,
+            _ = end => false,
+        };
         self.flushes.send_modify(|flushes| *flushes -= 1);
         if let Some(files) = &self.delivery.files {
             // A handover follows. The next owner repeats each batch that is not reported as delivered.
             files.wait_for_reports();
         }
-        delivered.is_ok()
+        is_delivered
     }
 
     /// Returns the piece of a record. If there is none, this is reported, and the record acknowledged.
