@@ -620,34 +620,30 @@ async fn duplicates_cost_no_request_and_late_scrapes_are_not_searched() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pushed_series_with_the_timestamps_of_other_series_are_no_duplicates() {
-    for (lane, sent) in [(pushed_lane(1), 5), (shared_lane(1), 0)] {
-        let mut world = World::new().await;
-        world.policy = Policy::default().with_series();
-        let store = store::Store::of(&mut world).await;
-        let one = member(&world, "one", None, DEFAULT).await;
-        let two = member(&world, "two", Some(&one), DEFAULT).await;
-        two.accept_metric("calls_of_two", lane, 1..6).await;
-        two.destination().set_backlog(Default::default());
-        let _first = send(&one.outbox);
-        one.accept_metric("calls_of_one", lane, 1..11).await;
-        store.has(10).await;
-        store.refuse(|_| Some((503, "")));
-        let _second = send(&two.outbox);
-        eventually("the second member has the mark", async || {
-            let dispatcher = two.destination().dispatcher();
-            (dispatcher.is_holding(LogName::Own) || dispatcher.is_empty()).then_some(())
-        })
-        .await;
-        store.refuse(|_| None);
-        two.has_status("all is settled", |status| status.backlog_records == 0)
-            .await;
-        store.has(10 + sent).await;
-        let counted = &two.outbox.figures().sent_items;
-        assert_eq!(
-            counted.load(std::sync::atomic::Ordering::Relaxed),
-            sent as u64
-        );
-    }
+    let mut world = World::new().await;
+    world.policy = Policy::default().with_series();
+    let store = store::Store::of(&mut world).await;
+    let one = member(&world, "one", None, DEFAULT).await;
+    let two = member(&world, "two", Some(&one), DEFAULT).await;
+    let (pushed, scraped) = (pushed_lane(1), shared_lane(2));
+    two.accept_metric("calls_of_two", pushed, 1..6).await;
+    two.accept_metric("up", scraped, 1..4).await;
+    two.destination().set_backlog(Default::default());
+    let _first = send(&one.outbox);
+    one.accept_metric("calls_of_one", pushed, 1..11).await;
+    one.accept_metric("up", scraped, 1..11).await;
+    one.outbox.flush(LONG).await;
+    store.has(20).await;
+    store.refuse(|_| Some((503, "")));
+    let _second = send(&two.outbox);
+    // The marks of both lanes come in one report.
+    eventually("the scrapes are dropped", async || {
+        (two.outbox.log().lag_records <= 5).then_some(())
+    })
+    .await;
+    assert_eq!(two.outbox.log().lag_records, 5);
+    store.refuse(|_| None);
+    store.has(25).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
