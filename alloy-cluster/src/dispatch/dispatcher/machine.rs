@@ -68,6 +68,8 @@ pub struct Dispatcher {
     has_news: bool,
     health: Health,
     stamps: Stamps,
+    /// True until the stamps have followed the first reports of the members.
+    is_new: bool,
     /// The first position of the own log that was stamped while this member did not hear the others.
     separated_from: Option<Position>,
     saver: Saver,
@@ -103,6 +105,7 @@ impl Dispatcher {
             has_news: false,
             health: Health::default(),
             stamps: Stamps::new(now),
+            is_new: true,
             separated_from: None,
             saver: Saver::default(),
             is_handing_over: false,
@@ -608,8 +611,14 @@ impl Dispatcher {
         // IMPORTANT: A step up to the own records must not move them, or the clock would follow them for ever.
         let before_ms = self.stamps.stamp(now).max(newest_ms.unwrap_or(0));
         let own_ms = newest_ms.map_or(0, |_| before_ms);
-        self.stamps
-            .follow(now, backlogs.latest_stamp(now).max(own_ms));
+        let mut latest_ms = backlogs.latest_stamp(now).max(own_ms);
+        if self.is_new {
+            // The stamps of the members can still be ahead because of a clock that is gone. So are their marks.
+            let stamps = backlogs.present().map(|(_, other)| other.stamp_at(now));
+            latest_ms = stamps.fold(latest_ms, u64::max);
+            self.is_new = !backlogs.is_ready();
+        }
+        self.stamps.follow(now, latest_ms);
         let step_ms = self.stamps.stamp(now).saturating_sub(before_ms);
         let is_informed = self.context.backlogs.is_ready();
         let Some(own) = self.logs.get_mut(&LogName::Own) else {
