@@ -1,4 +1,4 @@
-//! One outbox whose peer does not answer. A key that moves too early overtakes its backlog only if a report is slower than the
+//! Members whose peers do not confirm a report. A key that moves too early overtakes its backlog only if a report is slower than the
 //! handover, which few seeds reach.
 
 use std::sync::Arc;
@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 use alloy_cluster::delivery::{DeliveryOptions, KeyEvent, Outbox};
 use alloy_cluster::{Member, Node, Swim, SwimConfig, Timing, View};
 
+use super::SUITE;
 use super::disk::Disk;
+use super::schedule::Schedule;
 
 #[test]
 fn a_key_with_a_backlog_moves_only_after_the_wait_for_confirmations() {
@@ -30,6 +32,22 @@ fn a_key_with_a_backlog_moves_only_after_the_wait_for_confirmations() {
     });
     let waited_ms = stopped_ms.unwrap() - stop_ms;
     assert!((1000..1500).contains(&waited_ms), "{waited_ms} ms");
+}
+
+#[test]
+fn an_adoption_waits_for_a_member_that_misses_reports_for_two_seconds_but_not_for_ever() {
+    for link_end_ms in [42_000, 80_000] {
+        let schedule = Schedule::parse(&format!(
+            "seed 142000, 3 members
+             20000 to 42000 ms: Outage (0)
+             39999 to {link_end_ms} ms: OneWayLink (1)
+             40000 to 50000 ms: Restart (0)"
+        ));
+        let verdict = SUITE.check(&SUITE.simulate(&schedule.unwrap()));
+        assert_eq!(verdict.violations, [""; 0]);
+        let has_lost_nothing = verdict.totals.counts().any(|count| count == ("Lost", 0));
+        assert!(has_lost_nothing || link_end_ms > 43_000);
+    }
 }
 
 /// Returns the view of the member `a` after it has met `b`, so that it knows the version of `b`.

@@ -32,6 +32,9 @@ use crate::timeouts::{IDLE_INTERVAL, TICK};
 /// The time by which the oldest record may exceed its wait for a request before the log is behind, although no request
 /// has failed.
 const LAG_MAX: Duration = Duration::from_secs(2);
+/// The longest wait for a member to confirm adopted records. One that lacks them overtakes the whole backlog, so TCP gets the
+/// time for four retransmissions. A longer wait would leave the keys of a dead member stale for more than 10 s.
+const ADOPTION_CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The decisions about the logs that the members of a cluster have for one destination. There is one instance per member
 /// and destination, for the life of the process.
@@ -60,7 +63,7 @@ pub struct Dispatcher {
     closed: BTreeMap<LogName, Copier>,
     copies: Copies,
     /// The adoptions that are published when the members know the adopted records.
-    adoptions: Vec<(Announcement, CopyId, CopyOutcome)>,
+    adoptions: Vec<Adoption>,
     reports: Reports,
     contact: Contact,
     expects_members: bool,
@@ -76,6 +79,15 @@ pub struct Dispatcher {
     is_handing_over: bool,
     #[cfg(feature = "testing")]
     checks: invariants::Checks,
+}
+
+/// An adoption that is not published yet.
+struct Adoption {
+    id: CopyId,
+    outcome: CopyOutcome,
+    announcement: Announcement,
+    /// The end of the wait for members that do not confirm the announcement.
+    until: Instant,
 }
 
 impl std::fmt::Debug for Dispatcher {
@@ -510,12 +522,12 @@ impl Dispatcher {
         };
         if let Some(first) = copy.first {
             let end = first + log.end();
-            let adoption = (
-                self.reports.announce(),
-                copy.id,
-                CopyOutcome::Adopted { end },
-            );
-            self.adoptions.push(adoption);
+            self.adoptions.push(Adoption {
+                id: copy.id,
+                outcome: CopyOutcome::Adopted { end },
+                announcement: self.reports.announce(),
+                until: self.context.now + ADOPTION_CONFIRM_TIMEOUT,
+            });
         }
         self.add_log(LogName::Adopted(copy), log);
     }
@@ -725,7 +737,7 @@ impl Dispatcher {
             };
             let is_finished = log.log.is_empty()
                 && !log.is_in_use()
-                && adoptions.iter().all(|(_, id, _)| *id != copy.id);
+                && adoptions.iter().all(|adoption| adoption.id != copy.id);
             if is_finished {
                 context.actions.push_back(Action::RemoveLog(copy));
             }
@@ -745,10 +757,11 @@ impl Dispatcher {
         let now = self.context.now;
         let backlogs = &mut self.context.backlogs;
         // The members stop waiting for the former owner when they hear this, so they have to know the records first.
-        self.adoptions.retain(|(announcement, id, outcome)| {
-            let is_announced = self.reports.is_announced(*announcement);
+        self.adoptions.retain(|adoption| {
+            let is_announced = self.reports.is_announced(adoption.announcement)
+                && (backlogs.is_announced() || now >= adoption.until);
             if is_announced {
-                backlogs.publish(now, *id, *outcome);
+                backlogs.publish(now, adoption.id, adoption.outcome);
             }
             !is_announced
         });
@@ -759,7 +772,7 @@ impl Dispatcher {
 
     /// Tells the members not to wait for a copy that this member is said to hold, but does not have.
     fn cancel_if_unknown(&mut self, id: CopyId) {
-        let is_adopted = self.adoptions.iter().any(|(_, adopted, _)| *adopted == id);
+        let is_adopted = self.adoptions.iter().any(|adoption| adoption.id == id);
         let is_known = is_adopted || self.copies.contains(id);
         if self.has_log(LogName::Own) && self.context.backlogs.is_ready() && !is_known {
             let now = self.context.now;
