@@ -68,6 +68,8 @@ pub(crate) struct Scrape {
     pub(crate) host: Host,
     /// False if the agent may discard the page, as with a full disk. Then it counts as accepted only when it arrives.
     pub(crate) is_kept: bool,
+    /// True if the disk was hanging. The page is written after its target has moved, so its refusal shows no acceptance.
+    pub(crate) has_waited_for_disk: bool,
     /// The error of the agent's clock.
     pub(crate) clock_offset_ms: i64,
 }
@@ -169,7 +171,8 @@ impl Evidence {
         let pages = samples.iter().filter(|one| one.series.name == "answer");
         for page in pages {
             self.run(stream).history.refused += 1;
-            if let Some(number) = page.value() {
+            let is_timely = |number: &u64| !self.scrapes[*number as usize].has_waited_for_disk;
+            if let Some(number) = page.value().filter(is_timely) {
                 self.note_arrived_scrape(stream, number);
             }
         }

@@ -174,6 +174,7 @@ impl World {
             step,
             host,
             is_kept: !self.may_discard(host, step, item),
+            has_waited_for_disk: self.has_fault(host, &[Kind::HangingDisk]),
             clock_offset_ms: self.machines[host].clock_offset_ms,
         });
         self.trace(format_args!("m{host} scrapes {item:?}: answer {number}"));
