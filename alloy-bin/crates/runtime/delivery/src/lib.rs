@@ -281,10 +281,9 @@ impl Outbox {
             return;
         };
         // Waiting for a backlog would only keep the next owner from working.
-        let is_behind = link.lock().is_behind();
-        let patience = if is_behind { Duration::ZERO } else { patience };
-        let in_vain = tokio::time::timeout(patience, self.sender.endpoint_status().away());
-        if !self.sender.flush_until(in_vain).await {
+        let is_in_vain = self.sender.endpoint_status().is_away() || link.lock().is_behind();
+        let patience = if is_in_vain { Duration::ZERO } else { patience };
+        if !self.sender.flush(patience).await {
             link.announce().await;
         }
     }

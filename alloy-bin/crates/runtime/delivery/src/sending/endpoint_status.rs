@@ -158,13 +158,6 @@ impl EndpointStatus {
         self.0.borrow().outage.is_some()
     }
 
-    /// Waits until the endpoint does not take a request, unless it is away already.
-    pub(crate) async fn away(&self) {
-        let mut states = self.0.subscribe();
-        // The sender of the channel is `self`, so the channel stays open.
-        _ = states.wait_for(|state| state.outage.is_some()).await;
-    }
-
     /// Returns how long the last requests are awaited. If they were cut off, their data might be sent twice.
     pub(crate) fn answer_patience(&self) -> Duration {
         if self.is_away() {

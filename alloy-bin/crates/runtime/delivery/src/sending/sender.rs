@@ -174,24 +174,15 @@ impl Sender {
     /// Sends without waiting for requests to fill up, until the records that are in the log now are
     /// delivered. Returns false if `patience` is over first.
     pub(crate) async fn flush(&self, patience: Duration) -> bool {
-        self.flush_until(tokio::time::sleep(patience)).await
-    }
-
-    /// Does the same as [`Sender::flush`], and returns false if `end` completes first.
-    pub(crate) async fn flush_until(&self, end: impl Future) -> bool {
         self.flushes.send_modify(|flushes| *flushes += 1);
         self.hurry.notify_one();
-        let is_delivered = tokio::select! {
-            biased;
-            _ = self.endpoint_log.delivered() => true,
-            _ = end => false,
-        };
+        let delivered = tokio::time::timeout(patience, self.endpoint_log.delivered()).await;
         self.flushes.send_modify(|flushes| *flushes -= 1);
         if let Some(files) = &self.delivery.files {
             // A handover follows. The next owner repeats each batch that is not reported as delivered.
             files.wait_for_reports();
         }
-        is_delivered
+        delivered.is_ok()
     }
 
     /// Returns the piece of a record. If there is none, this is reported, and the record acknowledged.

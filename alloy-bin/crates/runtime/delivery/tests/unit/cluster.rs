@@ -176,27 +176,6 @@ async fn pair(world: &World, setup: Setup) -> ([Member; 2], [Sending; 2]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_move_waits_for_a_slow_answer_but_not_for_an_endpoint_that_begins_to_fail() {
-    let slow = Answer::AcceptAfter(Duration::from_millis(300));
-    for (answer, undelivered) in [(slow, 0), (Answer::Refuse(503), 5)] {
-        let world = World::new().await;
-        let deadline = Duration::from_secs(3600);
-        let setup = Setup {
-            deadline,
-            ..DEFAULT
-        };
-        let ([one, two], _sending) = pair(&world, setup).await;
-        world.receiver.answer(answer);
-        one.accept(shared_lane(1), 0..5).await;
-        // Only the flush sends these records, so no request has failed before it.
-        bounded(one.outbox.flush(deadline)).await;
-        assert_eq!(one.outbox.log().lag_records, undelivered);
-        let reported = two.destination().dispatcher().backlogs().statuses().count();
-        assert_eq!(reported, usize::from(undelivered > 0));
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_dead_member_delays_only_its_own_lanes_and_is_reported() {
     let world = World::new().await;
     let ([one, two], [crashing, _sending]) = pair(&world, NO_COPIES).await;
