@@ -174,6 +174,7 @@ impl Copier {
         let backlogs = &mut context.backlogs;
         let before = self.made.len();
         self.made.retain_mut(|made| {
+            let is_holder_gone = context.view.member(&made.holder).is_none();
             match (made.stage, backlogs.outcome(made.id)) {
                 (Stage::Current | Stage::Earlier, Some(CopyOutcome::Adopted { end })) => {
                     // IMPORTANT: From now on the cursor also passes the records of this copy that are not delivered.
@@ -194,10 +195,8 @@ impl Copier {
                         return false;
                     }
                 }
-                (Stage::Earlier, None) if is_informed => {
-                    if has_waited || context.view.member(&made.holder).is_none() {
-                        backlogs.publish(now, made.id, CopyOutcome::Cancelled);
-                    }
+                (Stage::Earlier, None) if is_informed && (has_waited || is_holder_gone) => {
+                    backlogs.publish(now, made.id, CopyOutcome::Cancelled);
                 }
                 _ => {}
             }
