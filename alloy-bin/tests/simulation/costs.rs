@@ -143,8 +143,8 @@ fn of_samples(run: &Run) -> Vec<Budget> {
     budgets
 }
 
-/// Returns true if three members have scraped a slot, and the others could not know yet that one of them lists the target again.
-/// That one has no copy of the target's state, and they take it for no possible owner.
+/// Returns true if a slot was scraped three times, once by a member whose discovery had just listed the target again. Such a
+/// member has no copy of the target's state, and the other members do not know yet that it can own the target.
 fn is_taken_after_relisting(run: &Run, item: Item) -> bool {
     let steps = &run.history.items[&item].accepted;
     let is_relisting = |hit: &Hit| {

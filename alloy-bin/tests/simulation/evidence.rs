@@ -221,7 +221,7 @@ impl Evidence {
         self.run(stream).history.store(scrape.item, step);
     }
 
-    /// Notes that a page is in a request. So the agent has accepted it, even if the endpoint refuses it.
+    /// Notes that a page is in a request. That proves that the agent has accepted it, even if the endpoint refuses it.
     fn note_arrived_scrape(&mut self, stream: Stream, number: u64) {
         let scrape = self.scrapes[number as usize];
         let is_doubtful = !scrape.is_kept && scrape.item.due() <= self.sources_end();

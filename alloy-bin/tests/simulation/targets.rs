@@ -149,8 +149,8 @@ impl World {
     }
 
     /// Returns true if the agent may discard this page. Its WAL refuses data until it has tried a full disk again, and
-    /// accepts none while the disk hangs. After a
-    /// time without contact, it leaves a slot to the other members if it has not just scraped the target, or was cut off from it.
+    /// accepts none while the disk hangs. After a cut-off, it leaves a slot to the other members. A member's first scrape of a
+    /// target in a partition is in doubt, too, so that the budget for overtaken scrapes cannot excuse a discarded one.
     fn may_discard(&self, host: Host, step: Step, item: Item) -> bool {
         let earlier = self.evidence.scrapes.iter().rev();
         let mut recent = earlier.take_while(|scrape| step.at < scrape.step.at + 2 * SLOT_MS);

@@ -1,5 +1,5 @@
-//! Members whose peers do not confirm a report. A key that moves too early overtakes its backlog only if a report is slower than the
-//! handover, which few seeds reach.
+//! Tests of members whose peers do not confirm a report. A key that moves too early overtakes its backlog only if a report is slower
+//! than the handover, which few seeds reach.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

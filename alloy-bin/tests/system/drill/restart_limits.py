@@ -50,4 +50,5 @@ def backlog_of_last_starter(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
 
 
 def own(hit: Hit, others: list[Hit]) -> list[Hit]:
+    """Returns the faults that hit the same members as this one."""
     return [other for other in others if other.members == hit.members]
