@@ -14,7 +14,9 @@ use std::sync::{Mutex, PoisonError};
 
 use tokio::net::TcpSocket;
 
-const PORTS: Range<u16> = 15_000..32_000;
+/// The range begins above the ports that are recorded in `tests/fixtures/storage`. Tests replace those in the text
+/// of a configuration, and agents connect to the ones that remain.
+const PORTS: Range<u16> = 18_000..32_000;
 /// A process keeps one socket open for this many ports.
 const BLOCK_PORTS: u16 = 50;
 
@@ -113,6 +115,25 @@ mod tests {
         let _socket = UdpSocket::bind(udp).unwrap();
         reservation.unused.start = tcp.port();
         assert_eq!(reservation.take().unwrap(), free);
+    }
+
+    #[test]
+    fn no_port_of_a_stored_configuration_is_given_out() {
+        let fixtures = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../../../tests/fixtures/storage"
+        );
+        let mut ports = HashSet::new();
+        for folder in std::fs::read_dir(fixtures).unwrap() {
+            let path = folder.unwrap().path().join("config.alloy");
+            let text = std::fs::read_to_string(path).unwrap_or_default();
+            for rest in text.split("127.0.0.1:").skip(1) {
+                let digits = rest.split(|c: char| !c.is_ascii_digit()).next().unwrap();
+                ports.insert(digits.parse::<u16>().unwrap());
+            }
+        }
+        assert!(!ports.is_empty());
+        assert!(!ports.iter().any(|port| PORTS.contains(port)), "{ports:?}");
     }
 
     #[tokio::test]
