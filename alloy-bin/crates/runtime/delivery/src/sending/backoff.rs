@@ -1,6 +1,6 @@
 //! The back-off between two tries of a request.
 
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::{Mutex as AsyncMutex, Notify};
@@ -22,6 +22,8 @@ pub(crate) struct Tries {
     wait: Duration,
     /// True if the wait is a back-off, after which the lane waits for its turn.
     needs_turn: bool,
+    /// The turns of which the lane has taken one, until a request has ended.
+    unused_turn: Option<Arc<Turns>>,
     /// The times of the first and the last failure of the lane's oldest request.
     failed: Option<(Instant, Instant)>,
     /// The entry of that request in the status of the endpoint.
@@ -36,6 +38,7 @@ impl Tries {
             backoff: Backoff::new(retry, policy),
             wait: Duration::ZERO,
             needs_turn: false,
+            unused_turn: None,
             failed: None,
             listing: None,
             skip_ms: 0,
@@ -46,6 +49,7 @@ impl Tries {
     pub(crate) fn back_off(&mut self, after: Option<Duration>) {
         self.wait = self.wait.max(self.backoff.next(after));
         self.needs_turn = true;
+        self.unused_turn = None;
         let now = Instant::now();
         self.failed = Some((self.failed.map_or(now, |(first, _)| first), now));
     }
@@ -83,7 +87,18 @@ impl Tries {
     /// Begins again with the shortest back-off. A wait that is set already is still observed.
     pub(crate) fn reset(&mut self) {
         self.backoff = Backoff::new(self.backoff.retry, self.backoff.policy);
+        self.unused_turn = None;
         self.forget_request();
+    }
+
+    /// Lets the next lane retry at once, if this one has waited for its turn and had nothing left to send.
+    pub(crate) fn pass_unused_turn_on(&mut self) {
+        if let Some(turns) = self.unused_turn.take()
+            && let Some((_, next_try)) = &mut *lock(&turns.shared)
+        {
+            *next_try = Instant::now();
+            turns.is_due.notify_waiters();
+        }
     }
 
     /// Returns the number of back-offs.
@@ -96,17 +111,17 @@ impl Tries {
     }
 
     /// Waits for the lane's own back-off, and then for its turn.
-    pub(crate) async fn wait(&mut self, turns: &Turns) {
+    pub(crate) async fn wait(&mut self, turns: &Arc<Turns>) {
         tokio::time::sleep(std::mem::take(&mut self.wait)).await;
         if !std::mem::take(&mut self.needs_turn) {
             return;
         }
         let _first_in_line = turns.line.lock().await;
-        let was_reset = turns.was_reset.notified();
+        let is_due = turns.is_due.notified();
         let next_try = lock(&turns.shared).as_ref().map(|(_, at)| *at);
         if let Some(at) = next_try {
             // An error means that the time has come.
-            let _ = tokio::time::timeout_at(at, was_reset).await;
+            let _ = tokio::time::timeout_at(at, is_due).await;
         }
         let mut shared = lock(&turns.shared);
         // With the whole jitter, lanes that take turns would retry a third more often than `max_backoff` says.
@@ -117,6 +132,7 @@ impl Tries {
         let new = || (Backoff::new(self.backoff.retry, policy), Instant::now());
         let (backoff, next_try) = shared.get_or_insert_with(new);
         *next_try = Instant::now() + backoff.next(None).min(RETRY_AFTER_MAX);
+        self.unused_turn = Some(turns.clone());
     }
 }
 
@@ -126,14 +142,14 @@ pub(crate) struct Turns {
     line: AsyncMutex<()>,
     /// The back-off and the time of the next retry, since the first retry after a success.
     shared: Mutex<Option<(Backoff, Instant)>>,
-    was_reset: Notify,
+    is_due: Notify,
 }
 
 impl Turns {
     /// Ends the back-off after a success.
     pub(crate) fn reset(&self) {
         if lock(&self.shared).take().is_some() {
-            self.was_reset.notify_waiters();
+            self.is_due.notify_waiters();
         }
     }
 }
@@ -188,6 +204,30 @@ mod tests {
             age_limit: None,
         };
         Backoff::new(retry, Policy::default())
+    }
+
+    /// Returns the time from the turn of one lane to that of the next, if the first does `action` in its turn.
+    async fn time_to_next_turn(action: fn(&mut Tries)) -> Duration {
+        let (turns, retry) = (Arc::default(), backoff(30_000, 30_000).retry);
+        let [mut first, mut next] = [(); 2].map(|()| Tries::new(retry, Policy::default()));
+        first.back_off(None);
+        first.wait(&turns).await;
+        next.needs_turn = true;
+        let began = Instant::now();
+        let acting = async {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            action(&mut first);
+            first.pass_unused_turn_on();
+        };
+        tokio::join!(next.wait(&turns), acting);
+        began.elapsed()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_turn_without_a_request_goes_to_the_next_lane_at_once() {
+        assert_eq!(time_to_next_turn(|_| ()).await.as_secs(), 1);
+        let after_failure = time_to_next_turn(|tries| tries.back_off(None)).await;
+        assert!(after_failure.as_secs() >= 22, "{after_failure:?}");
     }
 
     #[test]

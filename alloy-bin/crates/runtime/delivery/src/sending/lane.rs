@@ -193,6 +193,9 @@ impl Lane {
             if delivery.deliver(self, batch, &mut tries).await.is_err() {
                 return;
             }
+            if lock(&self.queue).records.is_empty() {
+                tries.pass_unused_turn_on();
+            }
             send_backlog(sender, self, &mut tries).await;
         }
     }

@@ -88,3 +88,27 @@ async fn a_repeated_request_leaves_out_the_files_that_have_moved_since_its_first
     assert_eq!(arrived(&world.receiver, 7), [0, 2, 4, 6, 8]);
     assert_eq!(outbox.log().lag_records, 0);
 }
+
+#[tokio::test]
+async fn lanes_whose_files_have_moved_in_an_outage_delay_no_other_lane() {
+    // If each lane used up a turn, they would take more than twice the test's patience.
+    const LANES: u64 = 64;
+    let mut world = World::new().await;
+    world.options.clearance = Some(Arc::new(MovingFiles::default()));
+    world.options.batching.lanes = LANES as usize;
+    world.options.batching.deadline = Duration::ZERO;
+    world.options.retry.min_backoff = Duration::from_secs(1);
+    world.options.retry.max_backoff = Duration::from_secs(1);
+    world.receiver.down().await;
+    let outbox = world.open().await;
+    let pieces = Vec::from_iter((0..LANES).map(|lane| Piece {
+        lane,
+        ..of_file(2 * lane + 1)
+    }));
+    outbox.accept(&pieces).await.unwrap();
+    let sending = send(&outbox);
+    bounded(outbox.flush(LONG)).await;
+    assert_eq!(outbox.log().lag_records, 0);
+    assert_eq!(count(&outbox.figures().retried_items), LANES);
+    sending.stop().await;
+}
