@@ -53,7 +53,7 @@ impl Pulse {
 
     /// Returns true if the work has paused for so long that other members have to take it over.
     pub fn is_stuck(&self, now: Instant) -> bool {
-        lock(&self.beats).pause(now) >= self.stuck_after || (self.is_blocked)()
+        (self.is_blocked)() || lock(&self.beats).pause(now) >= self.stuck_after
     }
 
     pub(crate) fn last_beat(&self) -> Option<Instant> {

@@ -19,6 +19,9 @@ use crate::{Condition, Fault, spawn_blocking};
 const HANGS_AFTER: Duration = Duration::from_secs(7);
 /// The time after which work that waits for a call will not be handed over. The other members need 3 s more to notice a silence.
 const BLOCKS_AFTER: Duration = Duration::from_secs(11);
+/// The time without a look at the calls which shows that the whole process was stalled. The thread of the membership looks
+/// at least once a second, and never waits for the volume.
+const STALL_MIN: Duration = Duration::from_secs(3);
 /// The size of the test file. It finds a quota that the free space does not show.
 const TEST_BYTES: usize = 1 << 20;
 
@@ -112,8 +115,9 @@ pub fn set_replaceable(is_replaceable: bool) {
 
 /// Returns true if a call has hung for so long that others should take this agent's work without a handover.
 pub fn is_in_the_way() -> bool {
-    let is_replaceable = CALLS.is_replaceable.load(Ordering::Relaxed);
-    is_replaceable && CALLS.watched.get().is_some() && CALLS.older_than(BLOCKS_AFTER).is_some()
+    // NOTE: the look comes first, because it also shows that the process runs.
+    let is_blocking = CALLS.older_than(BLOCKS_AFTER).is_some();
+    is_blocking && CALLS.watched.get().is_some() && CALLS.is_replaceable.load(Ordering::Relaxed)
 }
 
 /// The calls of a process.
@@ -121,6 +125,8 @@ struct Calls {
     /// The running calls by their numbers. A thread has at most one.
     running: Mutex<BTreeMap<u64, Call>>,
     next_call: AtomicU64,
+    /// The time of the last look at the running calls.
+    looked_at: Mutex<Option<Instant>>,
     /// The last failure in each component's folder, until a test has succeeded. `None` stands for the whole volume.
     failures: Mutex<BTreeMap<Option<PathBuf>, Failure>>,
     is_testing: AtomicBool,
@@ -153,6 +159,7 @@ impl Calls {
         Calls {
             running: Mutex::new(BTreeMap::new()),
             next_call: AtomicU64::new(0),
+            looked_at: Mutex::new(None),
             failures: Mutex::new(BTreeMap::new()),
             is_testing: AtomicBool::new(false),
             is_replaceable: AtomicBool::new(false),
@@ -192,9 +199,18 @@ impl Calls {
 
     fn older_than(&self, age: Duration) -> Option<&'static str> {
         let mut running = lock(&self.running);
+        let now = Instant::now();
+        if let Some(last_look) = lock(&self.looked_at).replace(now)
+            && now - last_look >= STALL_MIN
+        {
+            // No call can return while the process is stalled, so that time does not count.
+            for call in running.values_mut() {
+                call.since += now.saturating_duration_since(last_look.max(call.since));
+            }
+        }
         running.values_mut().for_each(Call::follow_syncs);
         let oldest = running.values().min_by_key(|call| call.since)?;
-        (oldest.since.elapsed() >= age).then_some(oldest.what)
+        (now.saturating_duration_since(oldest.since) >= age).then_some(oldest.what)
     }
 
     fn fail(&self, what: &str, folder: Option<&Path>, error: &io::Error, needed_bytes: u64) {
@@ -281,6 +297,21 @@ mod tests {
         check(6, None);
         check(7, Some("a call for the WAL does not return"));
         assert_eq!(calls.fault(), None);
+    }
+
+    #[test]
+    fn the_time_in_which_the_process_was_stalled_does_not_count() {
+        let hangs = |call_s, last_look_s| {
+            let ago = |seconds| Instant::now() - Duration::from_secs(seconds);
+            let calls = watched();
+            *lock(&calls.looked_at) = Some(ago(last_look_s));
+            let _running = calls.begin("the WAL", ago(call_s), None);
+            calls.fault().is_some()
+        };
+        assert!(!hangs(12, 13), "the call began just before the stall");
+        assert!(!hangs(13, 12), "a look has seen it before the stall");
+        assert!(hangs(20, 12), "it hung before the stall");
+        assert!(hangs(7, 1), "there was no stall");
     }
 
     #[test]
