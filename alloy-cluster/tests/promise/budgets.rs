@@ -11,7 +11,7 @@ use alloy_cluster::Key;
 use self::table::{Cause, DAMAGE, DEATH, NO_POSITION, OVERLAP, SPLIT, UNABLE};
 use super::freshness::interruption;
 use super::history::{Item, KEYS, Ms, Process, REPLAYED, ROW_MS, SLOT_MS, Step, TARGETS};
-use super::run::{Hit, LOOK_MS, Run, SLOW_ANSWER_MS};
+use super::run::{Hit, LOOK_MS, Run, SLOW_ANSWER_MS, SYNC_MS};
 use super::schedule::{ANSWER_MS, Kind};
 use super::times::{ABSENCE_MS, DETECTION_MS, ISOLATION_MS, LAST_MS, PAUSE_MS};
 
@@ -183,9 +183,14 @@ impl Hit {
             Kind::FullDisk => self.fault.kind == Kind::Kill && disk.loses_holder(run),
             _ => false,
         };
+        // A disk that is fast again has the notes only after its next sync.
+        let synced_at = |disk: &Hit| match disk.fault.kind {
+            Kind::SlowDisk => disk.fault.end() + SYNC_MS,
+            _ => disk.fault.end(),
+        };
         let disk = run.hits.iter().find(|other| {
             other.hosts == self.hosts
-                && (other.fault.at..=other.fault.end()).contains(&at)
+                && (other.fault.at..=synced_at(other)).contains(&at)
                 && lacks_notes(other)
         });
         disk.map_or(at, |disk| disk.fault.at)

@@ -2,17 +2,18 @@
 
 use super::SUITE;
 use super::listed::Listed;
-use super::run::Run;
+use super::run::{Run, SYNC_MS};
 use super::schedule::Kind;
 
 /// The seed of a listed schedule, and the kind of fault that its limit rests on.
-const LIMITS: [(u64, Kind); 6] = [
+const LIMITS: [(u64, Kind); 7] = [
     (910_233, Kind::Split),
     (913_314, Kind::CutOff),
     (915_175, Kind::NoEndpoint),
     (915_277, Kind::Stall),
     (918_000, Kind::LostNode),
     (1_210_525, Kind::CutOff),
+    (1_410_311, Kind::SlowDisk),
 ];
 
 fn run_of(seed: u64) -> Run {
@@ -58,4 +59,14 @@ fn a_delivery_long_before_a_death_excuses_no_wait() {
     }
     let violations = SUITE.check(&run).violations;
     assert!(violations.iter().any(|one| one.starts_with("Late")));
+}
+
+#[test]
+fn a_slow_disk_excuses_no_repeat_after_its_next_sync() {
+    let mut run = run_of(1_410_311);
+    let mut hits = run.hits.iter_mut();
+    let disk = hits.find(|hit| hit.fault.kind == Kind::SlowDisk);
+    disk.unwrap().fault.lasts -= SYNC_MS;
+    let violations = SUITE.check(&run).violations;
+    assert!(violations.iter().any(|one| one.starts_with("Doubled")));
 }

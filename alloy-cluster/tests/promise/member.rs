@@ -15,13 +15,13 @@ use bytes::Bytes;
 use super::disk::Disk;
 use super::history::{History, Ms, Process};
 use super::jobs::{Jobs, Parts};
+use super::run::SYNC_MS;
 use super::world::Machine;
 
 /// The time of day at the beginning of a simulation.
 const WALL_MS: u64 = 1_800_000_000_000;
 /// The time for which a new member waits for others before it takes keys.
 pub(crate) const JOIN_MS: Ms = 3000;
-const SYNC_MS: Ms = 250;
 const SLOW_SYNC_MS: Ms = 20_000;
 /// The time that a leaving member has for its keys, and for everything.
 const HAND_OVER_MS: Ms = 10_000;

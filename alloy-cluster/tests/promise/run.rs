@@ -14,6 +14,8 @@ pub(crate) type Host = usize;
 /// The time that a slow endpoint takes to answer a request that it has stored.
 pub(crate) const SLOW_ANSWER_MS: Ms = 3000;
 pub(crate) const SLOW_SENDER_MS: Ms = 20_000;
+/// The time between two syncs of a healthy disk.
+pub(crate) const SYNC_MS: Ms = 250;
 
 /// The result of a simulation.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
