@@ -17,6 +17,7 @@ from .evidence import (
     Arrival,
     Evidence,
     Push,
+    Write,
 )
 from .limits import FLIGHT_S, TOLERATED_STALL_S
 
@@ -82,7 +83,8 @@ def of_slots(evidence: Evidence, target: int) -> Iterator[Difference]:
         if not answers:
             yield Difference(Harm.SLOT_MISSED, subject, (Arrival("", due),), target)
         elif not stored:
-            is_refused = {step.member for step in steps} <= refused_members(evidence, target, due)
+            writes = refused_writes(evidence, target, due)
+            is_refused = all(any(is_of(write, one) for write in writes) for one in answers)
             yield Difference(Harm.SCRAPE_LOST, subject, steps, target, is_refused)
         writers = [answer.member for answer in answers if answer.number in evidence.samples]
         for copy in range(1, len(answers)):
@@ -94,8 +96,15 @@ def of_slots(evidence: Evidence, target: int) -> Iterator[Difference]:
                 yield Difference(Harm.SLOT_DOUBLED, subject, steps, target)
 
 
-def refused_members(evidence: Evidence, target: int, due: float) -> set[str]:
-    """Returns the members from which Prometheus has refused a sample of this slot, because it had this slot or a later one."""
+def is_of(write: Write, answer: Answer) -> bool:
+    """Says whether a request with a sample of the answer's slot is from its member, or from one that has adopted the answer."""
+    return write.member == answer.member or any(
+        sample.name == "answer" and sample.value == answer.number for sample in write.samples
+    )
+
+
+def refused_writes(evidence: Evidence, target: int, due: float) -> list[Write]:
+    """Returns the requests in which Prometheus has refused a sample of this slot, because it had this slot or a later one."""
     refused, overtaking = [], []
     for write in evidence.writes:
         ages = [round(one.at - due, 3) for one in write.samples if one.target == target]
@@ -104,12 +113,14 @@ def refused_members(evidence: Evidence, target: int, due: float) -> set[str]:
         if not write.is_taken and any(0 <= age < INTERVAL_S for age in ages):
             refused.append(write)
     # The answers to two members can be noted in either order.
-    return {
-        write.member
+    return [
+        write
         for write in refused
-        for other in overtaking
-        if other.at <= write.at + (0 if other.member == write.member else FLIGHT_S)
-    }
+        if any(
+            other.at <= write.at + (0 if other.member == write.member else FLIGHT_S)
+            for other in overtaking
+        )
+    ]
 
 
 def slots_of(evidence: Evidence, target: int) -> dict[float, list[Answer]]:
