@@ -210,12 +210,14 @@ impl Handover {
             self.table.note_lost_state(key);
         }
         // After an interruption, this node's copies of other members' states are outdated. Saved states have a second
-        // copy, which is newer if this node has only just become the successor.
+        // copy, which is newer if this node has only just become the successor. A new member may have been told that
+        // this node does not act on the key.
         let trusts_copy = self.options.trust == Trust::Copy
             && !self.table.are_states_saved()
             && !self
                 .members
                 .was_interrupted_within(now, self.options.claim_patience)
+            && !self.members.has_joining_claimant()
             && !self.has_living_writer(key)
             && !self.is_from_disk(key);
         if let Some(successor) = before.successor
@@ -771,6 +773,33 @@ mod tests {
             ));
             let state = claimant.table.copy(7).unwrap().state.as_deref();
             assert_eq!(state, Some(expected.as_bytes()), "{is_known}, {is_new}");
+        }
+    }
+
+    #[test]
+    fn a_successor_asks_before_its_takeover_only_if_a_joining_member_has_claimed_keys() {
+        for has_claimed in [true, false] {
+            let now = Instant::now();
+            let mut successor = member("b", now);
+            let mut members = successor.members.view().members().to_vec();
+            members[1].phase = Phase::Active;
+            members[2].phase = Phase::Joining;
+            successor.set_view(now, Arc::new(View::new(2, members.clone())));
+            successor.set_keys(now, 0..20);
+            let is_of_a = |key: &Key| successor.table.owner(*key) == Some(&"a".into());
+            let key = (0..20).find(is_of_a).unwrap();
+            let copy = Held::own(&"a".into(), Version::default(), Some("slot".into())).copy;
+            successor.handle_copies(now, &"a".into(), 1, vec![(key, copy)]);
+            if has_claimed {
+                successor.handle_message(now, &"c".into(), &Message::Claim(vec![key]).encode());
+            }
+            members.remove(0);
+            successor.set_view(now, Arc::new(View::new(3, members)));
+            assert_eq!(successor.table.is_running(key), !has_claimed);
+
+            let (kind, copy) = (AnswerKind::Idle, None);
+            successor.handle_answer(now, &"c".into(), Answer { key, kind, copy });
+            assert!(successor.table.is_running(key));
         }
     }
 

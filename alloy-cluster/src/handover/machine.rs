@@ -547,6 +547,7 @@ impl Handover {
     fn dispatch(&mut self, now: Instant, from: &NodeName, message: Message) {
         match message {
             Message::Claim(keys) => {
+                self.members.note_claimant(from);
                 self.restart
                     .tell(std::slice::from_ref(from), &self.members, &mut self.queue);
                 for key in keys {

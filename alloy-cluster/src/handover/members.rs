@@ -22,6 +22,8 @@ pub(super) struct Members {
     view: Arc<View>,
     rules: Rules,
     other_rules: BTreeMap<NodeName, Rules>,
+    /// The members that have claimed keys, although the view still has them as joining.
+    joining_claimants: BTreeSet<NodeName>,
     reports: VecDeque<ClusterEvent>,
     interrupted_at: Option<Instant>,
     /// The time until which this node claims no keys after an interruption.
@@ -42,6 +44,7 @@ impl Members {
             view: Arc::new(View::new(0, Vec::new())),
             rules,
             other_rules: BTreeMap::new(),
+            joining_claimants: BTreeSet::new(),
             reports: VecDeque::new(),
             interrupted_at: None,
             recovered_at: None,
@@ -100,11 +103,24 @@ impl Members {
         }
         self.other_rules
             .retain(|name, _| view.member(name).is_some() && !restarted.contains(name));
+        self.joining_claimants
+            .retain(|name| is_joining(view, name) && !restarted.contains(name));
         Some(ViewChange {
             before,
             restarted,
             is_interrupted,
         })
+    }
+
+    pub(super) fn note_claimant(&mut self, name: &NodeName) {
+        if is_joining(&self.view, name) {
+            self.joining_claimants.insert(name.clone());
+        }
+    }
+
+    /// Returns true if a member takes keys, and the view does not show that yet.
+    pub(super) fn has_joining_claimant(&self) -> bool {
+        !self.joining_claimants.is_empty()
     }
 
     pub(super) fn was_interrupted_within(&self, now: Instant, time: Duration) -> bool {
@@ -169,4 +185,9 @@ impl Members {
             kind,
         })
     }
+}
+
+fn is_joining(view: &View, name: &NodeName) -> bool {
+    view.member(name)
+        .is_some_and(|member| member.phase == Phase::Joining)
 }
