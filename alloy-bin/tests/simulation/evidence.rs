@@ -48,6 +48,8 @@ pub(crate) struct Evidence {
     pub(crate) excused_exits: Vec<String>,
     /// The processes that have ended while no other member was running.
     pub(crate) last_members: BTreeSet<Process>,
+    /// The moments at which a process lacks its targets, and its side of a split has no other member that is ready.
+    pub(crate) lone_drops: Vec<Step>,
     /// The scrapes of the targets that live for a short time, by the times of their births.
     pub(crate) pod_scrapes: BTreeMap<Ms, Vec<Step>>,
     /// The requests to a distant store that have overlapped with another one of the same sender and target.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::configuration::REFRESH_MS;
 use crate::evidence::Stream;
-use crate::promise::history::{Item, Ms, TARGETS};
+use crate::promise::history::{Item, Ms, Step, TARGETS};
 use crate::promise::run::{Hit, LOOK_MS, SLOW_SENDER_MS, Wait};
 use crate::promise::schedule::{Fault, Kind};
 use crate::promise::times::UNLISTED_MS;
@@ -97,6 +97,28 @@ impl World {
         let keys = Vec::from_iter(dropping.flat_map(|hit| hit.keys.range(..TARGETS).copied()));
         for run in self.evidence.runs.values_mut() {
             run.waits.extend(keys.iter().map(|&key| Wait { key, at }));
+        }
+    }
+
+    /// Notes the members that have dropped their targets in a split, and can ask no member that has a discovery.
+    pub(crate) fn note_lone_drops(&mut self) {
+        let (at, running) = (self.now, self.running());
+        let member = |host: Host| self.machines[host].member.as_ref().unwrap();
+        let are_apart = |pair: [Host; 2]| {
+            let mut faults = self.faults.iter();
+            faults.any(|(fault, hosts)| fault.kind == Kind::Split && fault.cuts(hosts, pair, at))
+        };
+        for &host in &running {
+            let can_answer = |&other: &Host| {
+                other != host && member(other).is_ready && !are_apart([host, other])
+            };
+            if self.is_current(Kind::Split)
+                && self.has_fault(host, &[Kind::Unlisted])
+                && !running.iter().any(can_answer)
+            {
+                let by = member(host).process;
+                self.evidence.lone_drops.push(Step { at, by });
+            }
         }
     }
 

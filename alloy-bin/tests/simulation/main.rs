@@ -310,6 +310,25 @@ fn the_limits_excuse_nothing_without_their_facts() {
 
 #[test]
 #[ignore = "tests the checker; .ci/run has it"]
+fn a_split_excuses_the_markers_of_dropped_targets_only_on_a_side_without_another_discovery() {
+    let evidence_of = |members: usize| {
+        let text = format!(
+            "seed 8, {members} members, until 35000 ms
+             15000 to 28000 ms: Unlisted (0)
+             17000 to 26000 ms: Split (0)"
+        );
+        simulate(&Schedule::parse(&text).unwrap()).evidence
+    };
+    assert_eq!(evidence_of(4).lone_drops, []);
+    let mut evidence = evidence_of(2);
+    assert_eq!(judge(&evidence, costs::rules).violations, [""; 0]);
+    evidence.lone_drops.clear();
+    let violations = judge(&evidence, costs::rules).violations;
+    assert!(violations.iter().any(|one| one.starts_with("FalseMarker")));
+}
+
+#[test]
+#[ignore = "tests the checker; .ci/run has it"]
 fn a_postponed_drop_excuses_no_slot_after_the_takeover() {
     let text = "seed 8, 3 members, until 65000 ms
                 15000 to 32000 ms: DiscoveryAway (0)

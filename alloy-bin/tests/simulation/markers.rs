@@ -7,7 +7,7 @@ use alloy_cluster::Key;
 use crate::configuration::REFRESH_MS;
 use crate::evidence::{Evidence, Scrape, Stream};
 use crate::promise::checker::Verdict;
-use crate::promise::history::{Ms, SLOT_MS, TARGETS};
+use crate::promise::history::{Ms, SLOT_MS, Step, TARGETS};
 use crate::promise::run::{Hit, Run};
 use crate::promise::schedule::{FAULTS_BEGIN, Kind};
 use crate::promise::times::{LAST_MS, TAKEOVER_MS};
@@ -43,7 +43,11 @@ fn check_up(evidence: &Evidence, key: Key, verdict: &mut Verdict) {
         }
         is_ended = sample.value().is_none();
         let is_early = removed.is_none_or(|at| step.at < at);
-        if is_ended && is_early && !is_dropped_by_two(run, sample.time_ms) {
+        if is_ended
+            && is_early
+            && !is_dropped_by_two(run, sample.time_ms)
+            && !is_dropped_alone(evidence, *step, sample.time_ms)
+        {
             verdict
                 .violations
                 .push(format!("FalseMarker: {sample:?} in {step:?}"));
@@ -139,6 +143,21 @@ fn is_dropped_by_two(run: &Run, time_ms: i64) -> bool {
                 && hit.fault.at <= noticed_end(other)
         };
         times.contains(&time_ms) && unlisted().any(agrees)
+    })
+}
+
+/// Returns true if a marker with this time is from a member that has lost its targets, and had no other discovery to compare
+/// with before the marker was stored.
+fn is_dropped_alone(evidence: &Evidence, stored: Step, time_ms: i64) -> bool {
+    let hits = evidence.runs[&Stream::Samples].hits.iter();
+    let mut own =
+        hits.filter(|hit| hit.fault.kind == Kind::Unlisted && hit.processes.contains(&stored.by));
+    own.any(|Hit { fault, .. }| {
+        let times = fault.at.saturating_sub(SLOT_MS) as i64..=fault.end() as i64;
+        let is_before = |lone: &Step| {
+            lone.by == stored.by && (fault.at..=fault.end().min(stored.at)).contains(&lone.at)
+        };
+        times.contains(&time_ms) && evidence.lone_drops.iter().any(is_before)
     })
 }
 
