@@ -54,6 +54,8 @@ class Budget:
     across: float | None = None
     # Whether the members keep the scrapes, so that these are lost only if Prometheus refuses them.
     needs_refusal: bool = False
+    # The full disks that explain why a second scrape of a refused slot was not sent.
+    full_disks: tuple[Hit, ...] = ()
     # One side of a split, if the item has to come from both.
     side: frozenset[str] | None = None
     # If set, no member but these may have got the item, because that one could have delivered it.
@@ -64,7 +66,7 @@ class Budget:
             return False
         if self.side and len({step.member in self.side for step in difference.steps}) < 2:
             return False
-        if self.needs_refusal and not difference.is_refused:
+        if self.needs_refusal and not self.is_refused(difference):
             return False
         if self.across is not None:
             times = [step.at for step in difference.steps]
@@ -78,6 +80,16 @@ class Budget:
                 and (self.members is None or step.member in self.members)
                 for step in difference.steps
             )
+        )
+
+    def is_refused(self, difference: Difference) -> bool:
+        """Says whether Prometheus has refused a scrape of a lost slot, and each other one that has found room in a WAL."""
+        return difference.dropped != difference.steps and all(
+            any(
+                step.member in disk.members and disk.overlaps(step.at, step.at)
+                for disk in self.full_disks
+            )
+            for step in difference.dropped
         )
 
 
@@ -366,7 +378,9 @@ def overtaken_backlog(hit: Hit, timeline: Timeline) -> list[Budget]:
     waited_s = max(0, min(outages[-1].end, hit.end) - hit.begin - 2)
     first = min(hit.begin, max(outages[0].begin, hit.begin - waited_s / 2))
     cause, slots = hit.cause(table.SPLIT), items_in(hit.end - first, INTERVAL_S)
-    return [grant(cause, Harm.SCRAPE_LOST, slots, first, hit.end, needs_refusal=True)]
+    lost = grant(cause, Harm.SCRAPE_LOST, slots, first, hit.end, needs_refusal=True)
+    full_disks = tuple(timeline.during(first, hit.end, "full disk"))
+    return [dataclasses.replace(lost, full_disks=full_disks)]
 
 
 def overtaken_first_scrapes(hit: Hit, timeline: Timeline) -> list[Budget]:

@@ -62,8 +62,8 @@ class Difference:
     steps: tuple[Arrival, ...]
     # The target or the file.
     key: int | None = None
-    # Whether Prometheus has refused each scrape of a lost slot, so that no member has dropped one by itself.
-    is_refused: bool = False
+    # The scrapes of a lost slot that Prometheus has not refused, so that their members have dropped them.
+    dropped: tuple[Arrival, ...] = ()
 
 
 def of_target(evidence: Evidence, target: int) -> Iterator[Difference]:
@@ -84,8 +84,12 @@ def of_slots(evidence: Evidence, target: int) -> Iterator[Difference]:
             yield Difference(Harm.SLOT_MISSED, subject, (Arrival("", due),), target)
         elif not stored:
             writes = refused_writes(evidence, target, due)
-            is_refused = all(any(is_of(write, one) for write in writes) for one in answers)
-            yield Difference(Harm.SCRAPE_LOST, subject, steps, target, is_refused)
+            dropped = tuple(
+                Arrival(answer.member, answer.at)
+                for answer in answers
+                if not any(is_of(write, answer) for write in writes)
+            )
+            yield Difference(Harm.SCRAPE_LOST, subject, steps, target, dropped)
         writers = [answer.member for answer in answers if answer.number in evidence.samples]
         for copy in range(1, len(answers)):
             if copy >= stored:
