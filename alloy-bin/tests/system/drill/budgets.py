@@ -229,25 +229,32 @@ def lost_volume(hit: Hit, timeline: Timeline) -> list[Budget]:
         return []
     begin, end = hit.begin - DECISION_WAIT_S - 1, hit.begin + FLIGHT_S
     event, traces = table.SAMPLING, TRACES
+    # The time from which the member's output is only on its volume.
+    uncopied, found = hit.begin, []
     # A member that hears no other has no copy of the backlog that grows in an outage.
     for split in timeline.during(hit.begin, hit.begin, "split"):
         others = set(timeline.present(hit.begin)) - hit.members
         is_alone = all((name in split.members) != (hit.members <= split.members) for name in others)
-        if is_alone and timeline.during(hit.begin - TAKEOVER_S, hit.begin, "endpoint away"):
+        outages = timeline.during(hit.begin - TAKEOVER_S, hit.begin, "endpoint away")
+        if is_alone and outages:
             begin = split.begin - DECISION_WAIT_S - 1
             event, traces = table.NO_COPY, items_in(end - begin, TRACE_S)
+            uncopied = max(split.begin, outages[0].begin)
+            first = uncopied - LAST_S
+            spans = items_in(end - first, SPAN_S)
+            found.append(grant(hit.cause(event), Harm.COUNT_LOST, spans, first, end))
     # A member that is cut off gets no further spans, and can neither send nor copy those that it has.
     for cut in timeline.during(hit.begin, hit.begin, "cut off"):
         if cut.members == hit.members:
             event = table.NO_COPY
             begin, end = cut.begin - DECISION_WAIT_S - 1, cut.begin + FLIGHT_S
     harms = (Harm.SPAN_LOST, Harm.TRACE_INCOMPLETE)
-    found = [grant(hit.cause(event), harm, traces, begin, end) for harm in harms]
+    found += [grant(hit.cause(event), harm, traces, begin, end) for harm in harms]
     # Without its volume, a member knows as little of its last slot as any other successor.
     dies, killed = hit.cause(table.DEATH), hit.begin + FLIGHT_S
     found.append(grant(dies, Harm.SLOT_REPEATED, 1, hit.begin - 1, killed, members=hit.members))
     # After a stall, a member waits for the spans of the others before it decides.
-    for stall in timeline.during(hit.begin - STALL_DECISION_S, hit.begin, "stalled"):
+    for stall in timeline.during(uncopied - STALL_DECISION_S, hit.begin, "stalled"):
         if stall.members == hit.members:
             begin, end = stall.begin - DECISION_WAIT_S - FLIGHT_S, stall.begin + FLIGHT_S
             found += [grant(hit.cause(table.OVERLAP), harm, TRACES, begin, end) for harm in harms]
