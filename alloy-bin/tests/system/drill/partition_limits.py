@@ -37,8 +37,11 @@ def overtaken_markers(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
 
 def failed_scrapes(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
     """A member that has reached a target since the others fell silent takes a later failure for that of the target."""
+    # A stalled member has learned nothing since its stall began.
+    stalls = timeline.during(hit.begin, hit.begin, "stalled")
+    last_run = min((one.begin for one in stalls if one.members == hit.members), default=hit.begin)
     for alone in timeline.times_alone(*hit.members):
-        if abs(alone.end - hit.begin) <= FLIGHT_S:
+        if abs(alone.end - last_run) <= FLIGHT_S:
             reached = frozenset(
                 answer.target
                 for answer in timeline.evidence.answers
