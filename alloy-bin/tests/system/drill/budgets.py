@@ -538,7 +538,7 @@ def forgotten_series(hit: Hit, timeline: Timeline) -> list[Budget]:
     """The series of a target that waits for its takeover are only in the memory of its successor, which may restart or be full."""
     cause, found = hit.cause(table.UNABLE_OWNER), []
     for target in hit.targets:
-        for pause in timeline.pauses(hit, target):
+        for pause in timeline.pauses(hit, target, overdue_s=FLIGHT_S):
             faults = timeline.during(
                 pause.begin - LAST_S, pause.end, "stopped", "killed", "full disk"
             )

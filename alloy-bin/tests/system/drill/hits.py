@@ -95,12 +95,12 @@ class Timeline:
             if answer.member in hit.members and hit.overlaps(answer.at - INTERVAL_S, answer.at)
         )
 
-    def pauses(self, hit: Hit, target: int) -> list[Event]:
+    def pauses(self, hit: Hit, target: int, overdue_s: float = INTERVAL_S / 2) -> list[Event]:
         """Returns the times during a fault in which a target was overdue, from one scrape to the next."""
         return [
             Event("not scraped", (), last.at, after.at)
             for last, after in itertools.pairwise(self.evidence.answers_of(target))
-            if after.at - last.at > 1.5 * INTERVAL_S and hit.overlaps(last.at, after.at)
+            if after.at - last.at > INTERVAL_S + overdue_s and hit.overlaps(last.at, after.at)
         ]
 
     def until_launch(self, event: Event) -> Event:
