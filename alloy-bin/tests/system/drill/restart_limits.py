@@ -18,6 +18,7 @@ def restart_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         yield from traces_of_earlier_kills(hit, timeline)
     if hit.kind == "stopped":
         yield from backlog_of_last_starter(hit, timeline)
+        yield from unreported_backlog(hit, timeline)
 
 
 def traces_of_earlier_kills(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
@@ -43,7 +44,25 @@ def backlog_of_last_starter(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
     first = max([outages[0].begin, *(start.end for start in earlier)])
     if own(hit, starts)[-1].end <= starts[0].begin + 2 + 2 * (hit.begin - first):
         return
-    cause, begin = hit.cause(table.NO_COPY), first - FLIGHT_S
+    yield from overtaken_since(hit, first - FLIGHT_S)
+
+
+def unreported_backlog(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """All members stop in an outage, and no other one could hear of this member's backlog or save its report. One of them is back first."""
+    outages = timeline.during(hit.begin, hit.begin, "endpoint away")
+    starts = timeline.during(hit.begin + FLIGHT_S, hit.end, "starting")
+    if timeline.present(hit.begin + 1) or not outages or not starts or own(hit, starts[:1]):
+        return
+    faults = timeline.during(hit.begin, hit.begin, "cut off", "full disk")
+    faults = [fault for fault in faults if fault.members != hit.members]
+    unaware = {name for fault in faults for name in fault.members}
+    if all(start.members <= unaware | hit.members for start in starts):
+        yield from overtaken_since(hit, max(fault.begin for fault in faults) - FLIGHT_S)
+
+
+def overtaken_since(hit: Hit, begin: float) -> Iterator[Budget]:
+    """The scrapes and deltas that a member has had from this time until its stop are refused as late."""
+    cause = hit.cause(table.NO_COPY)
     scrapes, deltas = (items_in(hit.begin - begin, pause_s) for pause_s in (INTERVAL_S, DELTA_S))
     yield grant(cause, Harm.SCRAPE_LOST, scrapes, begin, members=hit.members, needs_refusal=True)
     yield grant(cause, Harm.DELTA_LOST, deltas, begin)
