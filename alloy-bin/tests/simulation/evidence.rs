@@ -227,8 +227,20 @@ impl Evidence {
     fn note_arrived_scrape(&mut self, stream: Stream, number: u64) {
         let scrape = self.scrapes[number as usize];
         let is_doubtful = !scrape.is_kept && scrape.item.due() <= self.sources_end();
-        if is_doubtful && self.arrived_pages.insert((stream, number)) {
-            self.run(stream).history.accept(scrape.item, scrape.step);
+        if !is_doubtful || !self.arrived_pages.insert((stream, number)) {
+            return;
+        }
+        let (Run { history, hits, .. }, Scrape { item, step, .. }) = (self.run(stream), scrape);
+        history.accept(item, step);
+        // So the page was part of a backlog at each later fault, until the endpoint had passed its slot.
+        let passed = history.advances.range(item..).next();
+        let passed = passed.filter(|(later, _)| later.key == item.key);
+        let waiting = step.at..passed.map_or(Ms::MAX, |(_, step)| step.at);
+        for hit in hits
+            .iter_mut()
+            .filter(|hit| waiting.contains(&hit.fault.at))
+        {
+            hit.pending.insert(item);
         }
     }
 
@@ -256,4 +268,33 @@ impl Evidence {
             }
         }
     }
+}
+
+#[test]
+fn a_page_that_arrives_late_is_in_the_backlog_only_of_the_faults_during_its_wait() {
+    crate::targets::learn_offsets();
+    let text = "seed 8, 3 members
+                15000 to 16000 ms: Split (0)
+                25000 to 26000 ms: Split (0)
+                35000 to 36000 ms: Split (0)";
+    let schedule = Schedule::parse(text).unwrap();
+    let mut world = crate::world::World::new(&schedule);
+    for fault in &schedule.faults {
+        world.note_hit(*fault, &[]);
+    }
+    let evidence = &mut world.evidence;
+    let [late, newer] = [20_000, 30_000].map(|at| Scrape {
+        item: Item::latest(0, at).unwrap(),
+        step: Step { at, by: 1 },
+        host: 0,
+        is_kept: false,
+        has_waited_for_disk: false,
+        clock_offset_ms: 0,
+    });
+    evidence.scrapes.extend([late, newer]);
+    evidence.note_stored_scrape(Stream::Samples, newer.step, 1);
+    evidence.note_arrived_scrape(Stream::Samples, 0);
+    let hits = evidence.run(Stream::Samples).hits.iter();
+    let have_it = Vec::from_iter(hits.map(|hit| hit.pending.contains(&late.item)));
+    assert_eq!(have_it, [false, true, false]);
 }
