@@ -352,7 +352,7 @@ fn of_death(hit: &Hit, run: &Run, until: Ms) -> Vec<Budget> {
     budgets.push(Budget::of_kinds(
         overlap,
         Harm::Doubled,
-        adopted_by_lone_holder(hit, run),
+        resent_after_lone_return(hit, run),
     ));
     if hit.exposes_backlog(run) {
         let mut backlog = hit.backlog(run);
@@ -366,9 +366,9 @@ fn of_death(hit: &Hit, run: &Run, until: Ms) -> Vec<Budget> {
     budgets
 }
 
-/// Returns the records of which a member's copy does not know that they are delivered, if that member returns while all others
-/// are down. It has nobody to ask, and cannot tell them from records that only it still has.
-fn adopted_by_lone_holder(hit: &Hit, run: &Run) -> Vec<Item> {
+/// Returns the records of a member's own log and of its copies that others have delivered, if that member returns while all
+/// others are down. It has nobody to ask, and cannot tell them from records that only it still has.
+fn resent_after_lone_return(hit: &Hit, run: &Run) -> Vec<Item> {
     let (at, end) = (hit.fault.at, hit.fault.end());
     let mut items = Vec::new();
     for Hit { fault, .. } in &run.hits {
@@ -378,11 +378,16 @@ fn adopted_by_lone_holder(hit: &Hit, run: &Run) -> Vec<Item> {
             let all = run.adoptions.iter();
             all.filter(|one| (end..fault.end()).contains(&one.at))
         };
+        let is_own = |accepted: &Step, stored: &Step| {
+            hit.processes.contains(&accepted.by)
+                && stored.by != accepted.by
+                && stored.at <= fault.at
+        };
         for (item, life) in run.history.items.iter().filter(|_| is_alone) {
             if let (Some(first), Some(stored)) = (life.accepted.first(), life.stored.first())
                 && first.at <= at
                 && stored.at + LAST_MS >= at
-                && adoptions().any(|one| one.may_have(*item, first.at))
+                && (is_own(first, stored) || adoptions().any(|one| one.may_have(*item, first.at)))
             {
                 items.push(*item);
             }

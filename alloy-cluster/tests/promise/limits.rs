@@ -6,7 +6,7 @@ use super::run::{Run, SYNC_MS};
 use super::schedule::Kind;
 
 /// The seed of a listed schedule, and the kind of fault that its limit rests on.
-const LIMITS: [(u64, Kind); 7] = [
+const LIMITS: [(u64, Kind); 8] = [
     (910_233, Kind::Split),
     (913_314, Kind::CutOff),
     (915_175, Kind::NoEndpoint),
@@ -14,6 +14,7 @@ const LIMITS: [(u64, Kind); 7] = [
     (918_000, Kind::LostNode),
     (1_210_525, Kind::CutOff),
     (1_410_311, Kind::SlowDisk),
+    (1_600_913, Kind::KillAll),
 ];
 
 fn run_of(seed: u64) -> Run {
@@ -67,6 +68,16 @@ fn a_slow_disk_excuses_no_repeat_after_its_next_sync() {
     let mut hits = run.hits.iter_mut();
     let disk = hits.find(|hit| hit.fault.kind == Kind::SlowDisk);
     disk.unwrap().fault.lasts -= SYNC_MS;
+    let violations = SUITE.check(&run).violations;
+    assert!(violations.iter().any(|one| one.starts_with("Doubled")));
+}
+
+#[test]
+fn a_member_that_returns_after_the_others_may_not_repeat_its_backlog() {
+    let mut run = run_of(1_600_913);
+    let mut hits = run.hits.iter_mut();
+    let all = hits.find(|hit| hit.fault.kind == Kind::KillAll);
+    all.unwrap().fault.lasts = 1000;
     let violations = SUITE.check(&run).violations;
     assert!(violations.iter().any(|one| one.starts_with("Doubled")));
 }
