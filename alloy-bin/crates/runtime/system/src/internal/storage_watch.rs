@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -22,6 +23,8 @@ const BLOCKS_AFTER: Duration = Duration::from_secs(11);
 /// The time without a look at the calls which shows that the whole process was stalled. The thread of the membership looks
 /// at least once a second, and never waits for the volume.
 const STALL_MIN: Duration = Duration::from_secs(3);
+/// The time after a stall in which the threads of finished calls get their turn.
+const RETURN_TIME: Duration = Duration::from_millis(500);
 /// The size of the test file. It finds a quota that the free space does not show.
 const TEST_BYTES: usize = 1 << 20;
 
@@ -125,14 +128,20 @@ struct Calls {
     /// The running calls by their numbers. A thread has at most one.
     running: Mutex<BTreeMap<u64, Call>>,
     next_call: AtomicU64,
-    /// The time of the last look at the running calls.
-    looked_at: Mutex<Option<Instant>>,
+    looks: Mutex<Looks>,
     /// The last failure in each component's folder, until a test has succeeded. `None` stands for the whole volume.
     failures: Mutex<BTreeMap<Option<PathBuf>, Failure>>,
     is_testing: AtomicBool,
     is_replaceable: AtomicBool,
     /// The folder, and the entry in the list of problems.
     watched: OnceLock<(PathBuf, Condition)>,
+}
+
+/// The times at which the running calls were looked at.
+struct Looks {
+    last: Option<Instant>,
+    /// The looks before and after the last stall of the process.
+    stall: Option<Range<Instant>>,
 }
 
 struct Call {
@@ -159,7 +168,10 @@ impl Calls {
         Calls {
             running: Mutex::new(BTreeMap::new()),
             next_call: AtomicU64::new(0),
-            looked_at: Mutex::new(None),
+            looks: Mutex::new(Looks {
+                last: None,
+                stall: None,
+            }),
             failures: Mutex::new(BTreeMap::new()),
             is_testing: AtomicBool::new(false),
             is_replaceable: AtomicBool::new(false),
@@ -199,15 +211,7 @@ impl Calls {
 
     fn older_than(&self, age: Duration) -> Option<&'static str> {
         let mut running = lock(&self.running);
-        let now = Instant::now();
-        if let Some(last_look) = lock(&self.looked_at).replace(now)
-            && now - last_look >= STALL_MIN
-        {
-            // No call can return while the process is stalled, so that time does not count.
-            for call in running.values_mut() {
-                call.since += now.saturating_duration_since(last_look.max(call.since));
-            }
-        }
+        let now = lock(&self.looks).judged_time(Instant::now());
         running.values_mut().for_each(Call::follow_syncs);
         let oldest = running.values().min_by_key(|call| call.since)?;
         (now.saturating_duration_since(oldest.since) >= age).then_some(oldest.what)
@@ -238,6 +242,21 @@ impl Calls {
             }
         }
         self.is_testing.store(false, Ordering::Relaxed);
+    }
+}
+
+impl Looks {
+    /// Notes a look, and returns the time up to which the calls have had a chance to return.
+    fn judged_time(&mut self, now: Instant) -> Instant {
+        if let Some(last) = self.last.replace(now)
+            && now - last >= STALL_MIN
+        {
+            self.stall = Some(last..now);
+        }
+        match &self.stall {
+            Some(stall) if now < stall.end + RETURN_TIME => stall.start,
+            _ => now,
+        }
     }
 }
 
@@ -300,18 +319,21 @@ mod tests {
     }
 
     #[test]
-    fn the_time_in_which_the_process_was_stalled_does_not_count() {
-        let hangs = |call_s, last_look_s| {
+    fn a_call_gets_a_moment_to_return_after_a_stall_of_the_process() {
+        let hangs = |call_s, looks_s: &[u64]| {
             let ago = |seconds| Instant::now() - Duration::from_secs(seconds);
             let calls = watched();
-            *lock(&calls.looked_at) = Some(ago(last_look_s));
+            for look_s in looks_s {
+                lock(&calls.looks).judged_time(ago(*look_s));
+            }
             let _running = calls.begin("the WAL", ago(call_s), None);
             calls.fault().is_some()
         };
-        assert!(!hangs(12, 13), "the call began just before the stall");
-        assert!(!hangs(13, 12), "a look has seen it before the stall");
-        assert!(hangs(20, 12), "it hung before the stall");
-        assert!(hangs(7, 1), "there was no stall");
+        assert!(!hangs(12, &[13]), "the call began just before the stall");
+        assert!(!hangs(13, &[12]), "a look has seen it before the stall");
+        assert!(hangs(13, &[12, 1]), "it has not returned since the stall");
+        assert!(hangs(20, &[12]), "it hung before the stall");
+        assert!(hangs(7, &[0]), "there was no stall");
     }
 
     #[test]
