@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use crate::configuration::REFRESH_MS;
 use crate::evidence::Stream;
+use crate::files::SHARED_FILES;
 use crate::promise::history::{Item, Ms, Step, TARGETS};
 use crate::promise::run::{Hit, LOOK_MS, SLOW_SENDER_MS, Wait};
 use crate::promise::schedule::{Fault, Kind};
-use crate::promise::times::UNLISTED_MS;
+use crate::promise::times::{ABSENCE_MS, UNLISTED_MS};
 use crate::world::{Host, World};
 
 /// The time after which a member whose disk hangs counts as stalled.
@@ -118,6 +119,23 @@ impl World {
             {
                 let by = member(host).process;
                 self.evidence.lone_drops.push(Step { at, by });
+            }
+        }
+    }
+
+    /// Notes the shared files that wait after a restart of all members, because one of them hangs on its disk as it starts.
+    /// That one may have the newest positions.
+    pub(crate) fn note_hanging_starts(&mut self) {
+        let (at, hits) = (self.now, &self.evidence.runs[&Stream::Samples].hits);
+        let is_restart =
+            |hit: &Hit| hit.fault.kind == Kind::KillAll && at <= hit.fault.end() + ABSENCE_MS;
+        let hangs = |host: Host| {
+            let member = self.machines[host].member.as_ref().unwrap();
+            !member.is_ready && self.has_fault(host, &[Kind::SlowDisk])
+        };
+        if hits.iter().any(is_restart) && self.running().into_iter().any(hangs) {
+            for run in self.evidence.runs.values_mut() {
+                run.waits.extend(SHARED_FILES.map(|key| Wait { key, at }));
             }
         }
     }

@@ -329,6 +329,25 @@ fn a_split_excuses_the_markers_of_dropped_targets_only_on_a_side_without_another
 
 #[test]
 #[ignore = "tests the checker; .ci/run has it"]
+fn a_start_that_hangs_excuses_late_lines_only_while_it_lasts() {
+    let text = "seed 1, 3 members, until 70000 ms
+                15000 to 55000 ms: SlowDisk (0)
+                17000 to 19000 ms: KillAll (0)";
+    let mut evidence = simulate(&Schedule::parse(text).unwrap()).evidence;
+    assert_eq!(judge(&evidence, costs::rules).violations, [""; 0]);
+    let waits = &mut evidence.run(Stream::SharedLines).waits;
+    assert!(waits.iter().all(|wait| wait.at <= 55_000));
+    waits.retain(|wait| wait.at <= 40_000);
+    let violations = judge(&evidence, costs::rules).violations;
+    assert!(
+        violations
+            .iter()
+            .any(|one| one.starts_with("SharedLines Late"))
+    );
+}
+
+#[test]
+#[ignore = "tests the checker; .ci/run has it"]
 fn a_postponed_drop_excuses_no_slot_after_the_takeover() {
     let text = "seed 8, 3 members, until 65000 ms
                 15000 to 32000 ms: DiscoveryAway (0)

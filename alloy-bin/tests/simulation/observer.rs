@@ -200,6 +200,7 @@ impl World {
         self.note_dropped_targets();
         self.note_postponed_drops();
         self.note_lone_drops();
+        self.note_hanging_starts();
         if self.may_all_wait() {
             let at = self.now;
             for run in self.evidence.runs.values_mut() {
