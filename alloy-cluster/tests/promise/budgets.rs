@@ -246,6 +246,20 @@ pub(crate) fn waiting(run: &Run) -> Vec<Item> {
     slots.into_iter().collect()
 }
 
+/// Returns the number of delivered records that slow disks had not synced when their power failed. Such a record can be torn,
+/// and then counts as lost, because the note of its delivery is gone, too.
+pub(crate) fn delivered_without_sync(run: &Run) -> usize {
+    let mut items = Vec::new();
+    for hit in &run.hits {
+        let (since, at) = (hit.unsynced_since(run), hit.fault.at);
+        if hit.fault.kind == Kind::PowerFailure && since < at {
+            items.extend(accepted(run, &hit.processes, since - SYNC_MS..=at));
+        }
+    }
+    items.retain(|item| !run.history.items[item].stored.is_empty());
+    items.len()
+}
+
 /// Returns the items that one fault may cost.
 fn of_fault(hit: &Hit, run: &Run) -> Vec<Budget> {
     let (at, end) = (hit.fault.at, hit.fault.end());

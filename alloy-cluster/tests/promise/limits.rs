@@ -81,3 +81,18 @@ fn a_member_that_returns_after_the_others_may_not_repeat_its_backlog() {
     let violations = SUITE.check(&run).violations;
     assert!(violations.iter().any(|one| one.starts_with("Doubled")));
 }
+
+#[test]
+fn only_the_unsynced_records_of_a_slow_disk_may_count_as_lost_after_their_delivery() {
+    let is_found = |change: fn(&mut Run)| {
+        let mut run = run_of(1_610_308);
+        change(&mut run);
+        let violations = SUITE.check(&run).violations;
+        violations.iter().any(|one| one.starts_with("Reported"))
+    };
+    assert!(!is_found(|_| ()));
+    assert!(is_found(|run| run
+        .hits
+        .retain(|hit| hit.fault.kind != Kind::SlowDisk)));
+    assert!(is_found(|run| run.history.reported_lost += 20));
+}
