@@ -180,6 +180,12 @@ impl Peers {
         peer.is_some_and(|peer| peer.unanswered > 1)
     }
 
+    /// Returns true from a member's arrival in the view until it has answered its first report, or is silent.
+    pub(super) fn awaits_first_answer(&self, name: &NodeName) -> bool {
+        let peer = self.by_name.get(name).filter(|_| !self.is_silent(name));
+        peer.is_some_and(|peer| peer.received == 0 && peer.answer != Answer::NoDestination)
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.by_name.is_empty()
     }
@@ -200,5 +206,33 @@ impl Peers {
             unanswered: 0,
             answer,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_wait_for_a_first_answer_ends_with_any_answer_or_with_the_first_repetition() {
+        let is_awaited_after = |event: fn(&mut Peers, &NodeName, Instant)| {
+            let (now, node) = (Instant::now(), Node::new("a", ([10, 0, 0, 1], 1).into()));
+            let mut peers = Peers::new(now);
+            assert!(!peers.awaits_first_answer(&node.name));
+            peers.peer(now, &node);
+            peers.take_due(now);
+            event(&mut peers, &node.name, now);
+            peers.awaits_first_answer(&node.name)
+        };
+        assert!(is_awaited_after(|_, _, _| ()));
+        assert!(!is_awaited_after(
+            |peers, name, _| peers.handle_received(name, 1, 1)
+        ));
+        assert!(!is_awaited_after(
+            |peers, name, _| peers.handle_no_destination(name)
+        ));
+        assert!(!is_awaited_after(
+            |peers, _, now| _ = peers.take_due(now + RETRY_INTERVAL)
+        ));
     }
 }

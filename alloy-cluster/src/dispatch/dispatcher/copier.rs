@@ -231,7 +231,8 @@ impl Copier {
         if !self.is_stream_fit(context, need) {
             self.cancel(context);
         }
-        if self.stream.is_none() && need != Need::None && !log.is_empty() {
+        let needs_stream = self.stream.is_none() && need != Need::None && !log.is_empty();
+        if needs_stream && !self.awaits_returned_holder(context) {
             self.begin(context, need);
         }
         let purpose = match need {
@@ -303,6 +304,13 @@ impl Copier {
                 context.send(&made.holder, &Message::Inquiry { id: made.id });
             }
         }
+    }
+
+    /// Returns true if a holder is back, and has not told yet whether it has adopted its copy. If a new copy of the same
+    /// records were adopted, too, the backlog would grow with each failure of the link.
+    fn awaits_returned_holder(&self, context: &Context) -> bool {
+        let mut open = self.made.iter().filter(|made| made.stage == Stage::Current);
+        open.any(|made| context.backlogs.awaits_first_answer(&made.holder))
     }
 
     /// Ends a stream of which no member has records.

@@ -49,6 +49,11 @@ impl Backlogs {
             .map(|(_, other)| other)
     }
 
+    /// Returns true if a member has just come into the view, so that its last report may be from before its absence.
+    pub(crate) fn awaits_first_answer(&self, name: &NodeName) -> bool {
+        self.peers.awaits_first_answer(name)
+    }
+
     /// Returns the copies without an outcome that this node should hold for members that are gone.
     pub(crate) fn expected_copies(&self) -> Vec<CopyId> {
         let mut expected = Vec::new();
