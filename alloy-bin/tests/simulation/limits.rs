@@ -124,7 +124,7 @@ impl World {
     }
 
     /// Notes the shared files that wait after a restart of all members, because one of them hangs on its disk as it starts.
-    /// That one may have the newest positions.
+    /// The hanging member may have the newest positions.
     pub(crate) fn note_hanging_starts(&mut self) {
         let (at, hits) = (self.now, &self.evidence.runs[&Stream::Samples].hits);
         let is_restart =

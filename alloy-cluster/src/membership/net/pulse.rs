@@ -53,6 +53,7 @@ impl Pulse {
 
     /// Returns true if the work has paused for so long that other members have to take it over.
     pub fn is_stuck(&self, now: Instant) -> bool {
+        // NOTE: `is_blocked` comes first, because its regular calls show the caller that the process runs.
         (self.is_blocked)() || lock(&self.beats).pause(now) >= self.stuck_after
     }
 

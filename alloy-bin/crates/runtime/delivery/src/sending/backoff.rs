@@ -22,7 +22,7 @@ pub(crate) struct Tries {
     wait: Duration,
     /// True if the wait is a back-off, after which the lane waits for its turn.
     needs_turn: bool,
-    /// The turns of which the lane has taken one, until a request has ended.
+    /// The shared back-off, from the lane's turn until its request has succeeded or failed.
     unused_turn: Option<Arc<Turns>>,
     /// The times of the first and the last failure of the lane's oldest request.
     failed: Option<(Instant, Instant)>,
