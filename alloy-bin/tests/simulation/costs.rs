@@ -22,6 +22,7 @@ const ROUND_MS: Ms = 2000;
 
 const WRONG_CLOCK: &str = "Smaller cases: a clock is wrong";
 const RELISTED: &str = "Smaller cases: a member lists a target again as its owner fails";
+const REMOVED: &str = "Smaller cases: a target is removed while it moves";
 const UNSYNCED: &str = "Lines of files: the power fails beside a slow disk, or right after a kill";
 
 const _: () = assert!(DECISION_WAIT_MS == table::DECISION_WAIT_MS);
@@ -84,6 +85,8 @@ impl Hit {
 /// A scrape that is late has its own timestamp. So the receiver keeps both scrapes of a slot that two members take around a failure.
 fn of_samples(run: &Run) -> Vec<Budget> {
     let mut budgets = budgets::budgets(run);
+    let (cause, slots) = (Cause::at_any_time(REMOVED), run.due_in_handover.clone());
+    budgets.push(Budget::new(cause, Harm::Missed, slots));
     for hit in run.hits.iter().filter(|hit| hit.is_failure()) {
         let (at, end) = (hit.fault.at, hit.fault.end());
         // A member that returns from a stall asks the others before it scrapes.

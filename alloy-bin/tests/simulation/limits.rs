@@ -9,6 +9,7 @@ use crate::promise::history::{Item, Ms, Step, TARGETS};
 use crate::promise::run::{Hit, LOOK_MS, SLOW_SENDER_MS, Wait};
 use crate::promise::schedule::{Fault, Kind};
 use crate::promise::times::{ABSENCE_MS, UNLISTED_MS};
+use crate::targets::removal;
 use crate::world::{Host, World};
 
 /// The time after which a member whose disk hangs counts as stalled.
@@ -137,6 +138,20 @@ impl World {
             for run in self.evidence.runs.values_mut() {
                 run.waits.extend(SHARED_FILES.map(|key| Wait { key, at }));
             }
+        }
+    }
+
+    /// Notes the last slot of a target, if its owner has stopped it for a move, and still sends its samples. The next owner
+    /// cannot make up for that slot after the target's removal.
+    pub(crate) fn note_last_slots_in_handovers(&mut self) {
+        let history = &self.evidence.runs[&Stream::Samples].history;
+        let mut slots = history.markers.clone();
+        slots.retain(|last| {
+            (last.due()..removal(*last)).contains(&self.now) && !history.items.contains_key(last)
+        });
+        slots.retain(|last| self.is_stopping(last.key));
+        for run in self.evidence.runs.values_mut() {
+            run.due_in_handover.extend(&slots);
         }
     }
 

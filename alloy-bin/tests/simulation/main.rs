@@ -99,6 +99,7 @@ use promise::budgets::Rules;
 use promise::checker::{self, Verdict};
 use promise::history::{Item, Life, Ms, Step};
 use promise::record::Record;
+use promise::run::Run;
 use promise::schedule::{END, FAULTS_END, SOURCES_END, Schedule};
 use promise::seeds::Simulation;
 use properties::Properties;
@@ -391,6 +392,36 @@ fn a_third_scrape_of_a_slot_is_excused_only_just_after_its_target_is_listed_agai
         let violations = checker::check(&run, &costs::rules(Stream::Samples)).violations;
         assert_eq!(violations.is_empty(), is_excused, "{violations:?}");
     }
+}
+
+#[test]
+#[ignore = "tests the checker; .ci/run has it"]
+fn a_removal_excuses_only_the_last_slot_of_a_target_that_is_being_handed_over() {
+    let samples_of = |slow_until: Ms| {
+        let text = format!(
+            "seed 8, 2 members, until 32000 ms
+             15000 to {slow_until} ms: SlowEndpoint (0)
+             17500 to 17500 ms: Leave (1)"
+        );
+        let mut evidence = simulate(&Schedule::parse(&text).unwrap()).evidence;
+        // The member that stays is young, so its wait for the other one would excuse the slots, too.
+        evidence.run(Stream::Samples).waits.clear();
+        evidence.run(Stream::Samples).clone()
+    };
+    let violations = |run: &Run| checker::check(run, &costs::rules(Stream::Samples)).violations;
+    let is_missed = |run: &Run| violations(run).iter().any(|one| one.starts_with("Missed"));
+    assert_eq!(samples_of(15_000).due_in_handover, []);
+
+    let mut run = samples_of(26_000);
+    assert!(!is_missed(&run));
+    // These are the slot before the last one, and a slot of a target that goes on.
+    for (key, number) in [(17, 2), (0, 3)] {
+        let mut planted = run.clone();
+        planted.history.items.remove(&Item { key, number });
+        assert!(is_missed(&planted), "{key} {number}");
+    }
+    run.due_in_handover.clear();
+    assert!(is_missed(&run));
 }
 
 #[test]

@@ -201,6 +201,7 @@ impl World {
         self.note_postponed_drops();
         self.note_lone_drops();
         self.note_hanging_starts();
+        self.note_last_slots_in_handovers();
         if self.may_all_wait() {
             let at = self.now;
             for run in self.evidence.runs.values_mut() {
@@ -316,6 +317,17 @@ impl World {
             }
         }
         keys
+    }
+
+    /// Returns true if a member has stopped working on the key, and has not released it yet.
+    pub(crate) fn is_stopping(&mut self, key: Key) -> bool {
+        let is_it = |entry: &Value| {
+            entry["here"] == "stopping" && key_of(entry["name"].as_str().unwrap()) == Some(key)
+        };
+        (0..self.machines.len()).any(|host| {
+            let page = self.ask_json(host, "/api/v0/cluster/ownership");
+            page.is_some_and(|page| page["keys"].as_array().unwrap().iter().any(is_it))
+        })
     }
 
     /// Returns true if each member is unable, or has just started and may wait for discovery or for members that are out of reach.

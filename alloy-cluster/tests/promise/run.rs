@@ -31,6 +31,8 @@ pub(crate) struct Run {
     pub(crate) passed_by_clocks: Vec<Item>,
     /// The first lines of files that `copytruncate` has rotated between two looks. Only agents have them.
     pub(crate) truncated_unseen: Vec<Item>,
+    /// The last slots of removed targets that were due while their owner was handing them over. Only agents have them.
+    pub(crate) due_in_handover: Vec<Item>,
     /// The requests that have reached the endpoint only when TCP sent them again. Only agents have them.
     pub(crate) retransmissions: Vec<Step>,
     /// The broken rules that concern no single item.
