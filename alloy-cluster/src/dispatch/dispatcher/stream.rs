@@ -4,7 +4,6 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use alloy_wal::Position;
-use bytes::Bytes;
 
 use super::context::Context;
 use super::types::{Action, Copied, LogName, OpenLog, Scope};
@@ -50,9 +49,9 @@ enum Step {
 
 /// A batch without an answer.
 struct Sent {
-    message: Bytes,
-    intent: Intent,
-    end: Position,
+    batch: RecordBatch,
+    /// The size of its message.
+    bytes: usize,
     newest_ms: u64,
     resend_at: Instant,
     give_up_at: Instant,
@@ -105,7 +104,7 @@ impl Stream {
     /// Returns true if the holder was asked to adopt the copy.
     pub(super) fn is_given(&self) -> bool {
         match &self.step {
-            Step::Sent(sent) => sent.intent == Intent::Adopt,
+            Step::Sent(sent) => sent.batch.intent == Intent::Adopt,
             Step::Adopting { .. } => true,
             Step::Reading { .. } => self.given_end.is_some(),
             Step::Idle { .. } => false,
@@ -153,8 +152,9 @@ impl Stream {
             }
             Step::Sent(sent) if now >= sent.resend_at => {
                 sent.resend_at = now + TRANSFER_TIMEOUT;
-                let message = (self.holder.name.clone(), sent.message.clone());
-                context.messages.push_back(message);
+                // The holder may get no later batch, and would repeat the records that were delivered since the first attempt.
+                sent.batch.delivered = delivered_ranges(log);
+                context.send(&self.holder.name, &Message::Batch(sent.batch.clone()));
                 return Ok(());
             }
             Step::Idle { until } if now >= *until || purpose == Purpose::Give => {}
@@ -223,9 +223,9 @@ impl Stream {
         if sequence != self.sequence {
             return false;
         }
-        let intent = sent.intent;
-        let was_full = sent.message.len() > 64 << 10 || sent.end >= self.copied_end + 64;
-        self.copied_end = sent.end;
+        let (intent, end) = (sent.batch.intent, sent.batch.end());
+        let was_full = sent.bytes > 64 << 10 || end >= self.copied_end + 64;
+        self.copied_end = end;
         self.copied_ms = self.copied_ms.max(sent.newest_ms);
         if intent == Intent::Adopt {
             let until = now + HOLDER_PATIENCE;
@@ -278,14 +278,13 @@ impl Stream {
         };
         #[cfg(feature = "testing")]
         super::copies::invariants::check_batch(&context.me, &batch, log, self.delivered);
-        let end = batch.end();
-        let message = Message::Batch(batch).encode();
-        let outgoing = (self.holder.name.clone(), message.clone());
+        let message = Message::Batch(batch.clone()).encode();
+        let bytes = message.len();
+        let outgoing = (self.holder.name.clone(), message);
         context.messages.push_back(outgoing);
         self.step = Step::Sent(Sent {
-            message,
-            intent,
-            end,
+            batch,
+            bytes,
             newest_ms,
             resend_at: now + TRANSFER_TIMEOUT,
             give_up_at: now + HOLDER_PATIENCE,
@@ -315,4 +314,49 @@ fn delivered_ranges(log: &OpenLog) -> Vec<Range<Position>> {
         position = next + 1;
     }
     ranges
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use alloy_wal::{Log, Options, Start, Wal as _};
+
+    use super::*;
+    use crate::dispatch::dispatcher::types::DeliveryOptions;
+
+    #[test]
+    fn a_repeated_batch_names_the_records_that_were_delivered_meanwhile_and_no_others() {
+        let folder = tempfile::tempdir().unwrap();
+        let wal = Arc::new(Log::open(folder.path(), Options::default()).unwrap());
+        let consumer = wal.consumer("sender", Start::Oldest).unwrap();
+        wal.append_written(&[b"one", b"two"], 0).unwrap();
+        let log = OpenLog { wal, consumer };
+        let mut context = Context::new(Instant::now(), "a".into(), DeliveryOptions::default(), 0);
+        let holder = Node::new("b", ([10, 0, 0, 1], 1).into());
+        let mut stream = Stream::new(&mut context, holder, Scope::All);
+        let advance = |stream: &mut Stream, context: &mut Context| {
+            let result = stream.advance(context, LogName::Own, &log, Purpose::Keep);
+            assert!(result.is_ok());
+        };
+        advance(&mut stream, &mut context);
+        let record = Copied::Record {
+            stamp_ms: 0,
+            bytes: "row".into(),
+        };
+        stream.handle_read(&mut context, &log, 0, vec![record; 2]);
+
+        log.wal.acknowledge(consumer, 0..1).unwrap();
+        context.now += TRANSFER_TIMEOUT;
+        advance(&mut stream, &mut context);
+
+        let mut batches = Vec::new();
+        for (_, message) in context.messages {
+            if let Some(Message::Batch(batch)) = Message::decode(message) {
+                let delivered = batch.delivered_in_copy(2).into_iter().flatten();
+                batches.push((batch.sequence, batch.end(), Vec::from_iter(delivered)));
+            }
+        }
+        assert_eq!(batches, [(1, 2, vec![]), (1, 2, vec![0])]);
+    }
 }
