@@ -4,12 +4,13 @@
 //! | --- | --- |
 //! | `folder.rs`, `logs.rs`, `record.rs` | the logs |
 //! | `reader.rs`, `queue.rs`, `requests.rs`, `reply.rs` | the way of the records to the sink |
-//! | `key_progress.rs`, `sources.rs`, `checkpoint.rs`, `unknown.rs` | the progress of keys, and the numbers of their records |
+//! | `key_progress.rs`, `sources.rs`, `checkpoint.rs`, `epochs.rs`, `unknown.rs` | the progress of keys, and the numbers of their records |
 //! | `lags.rs` | the age of each key's undelivered records |
 //! | `missing.rs`, `departure.rs` | the records that are gone with other members, and the end of an outbox |
 
 pub(crate) mod checkpoint;
 mod departure;
+mod epochs;
 mod folder;
 mod key_progress;
 #[cfg(feature = "tokio")]
@@ -289,8 +290,9 @@ impl Outbox {
         };
         self.dispatcher.set_progress(now, progress);
         self.progress.advance(now, &self.own, &mut self.dispatcher);
+        let is_in_flight = |key| self.requests.has_key_in_flight(key);
         self.sources
-            .advance(now, &self.own, |key| self.requests.has_key_in_flight(key));
+            .advance(now, self.dispatcher.stamp(now), &self.own, is_in_flight);
         self.unknown
             .set_members(now, self.dispatcher.view().members().len());
         self.missing
@@ -360,8 +362,10 @@ impl Outbox {
         recovery: Recovery,
     ) -> u64 {
         self.forget_key(key);
-        let epoch = self.dispatcher.new_epoch(now);
-        self.sources.start(key, checkpoint, recovery, epoch);
+        let stamp_ms = self.dispatcher.stamp(now);
+        let offset = epochs::offset(self.dispatcher.backlogs().incarnations_up_to_own());
+        self.sources
+            .start(key, checkpoint, recovery, stamp_ms, offset);
         self.sources.header(key).epoch
     }
 

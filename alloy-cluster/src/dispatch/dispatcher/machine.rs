@@ -550,12 +550,6 @@ impl Dispatcher {
             || self.contact == Contact::Starting && !self.expects_members
     }
 
-    /// Returns a number that tells two owners apart which start from one state, as on the sides of a split. The same
-    /// event can start both in one millisecond, so the time alone is not enough.
-    pub(crate) fn new_epoch(&mut self, now: Instant) -> u64 {
-        self.stamp(now) + self.context.random() % 1000
-    }
-
     /// Sets the time for which every job of this member has failed. It counts like the age of an undelivered record.
     #[cfg(feature = "tokio")]
     pub(crate) fn set_jobs_failing_for(&mut self, time: Duration) {

@@ -10,6 +10,7 @@ use alloy_wal::Position;
 use bytes::Bytes;
 
 use super::checkpoint::Checkpoint;
+use super::epochs::Epochs;
 use super::key_progress::KeyEvent;
 use super::record::{Header, Kind};
 use crate::dispatch::dispatcher::OpenLog;
@@ -37,6 +38,7 @@ pub(super) struct Sources {
     running: BTreeMap<Key, Source>,
     /// The replayed keys that stop, each with the time at which it gets no further request.
     stopping: BTreeMap<Key, Instant>,
+    epochs: Epochs,
     checked_at: Option<Instant>,
     checks: Sweep,
     pub(super) events: VecDeque<KeyEvent>,
@@ -64,10 +66,12 @@ impl Sources {
         key: Key,
         mut checkpoint: Checkpoint,
         recovery: Recovery,
-        epoch: u64,
+        stamp_ms: u64,
+        offset: u64,
     ) {
-        // The saved epoch can be from a clock that was ahead. Two owners that start from it still need different ones.
-        checkpoint.epoch = epoch.max(checkpoint.epoch + 1 + epoch % 1000);
+        // The saved epoch can be from a clock that was ahead.
+        let earliest = stamp_ms.max(checkpoint.epoch + 1);
+        checkpoint.epoch = self.epochs.next(key, earliest, offset);
         checkpoint.delivered = checkpoint.delivered.max(checkpoint.sequence);
         if recovery == Recovery::Positions {
             // IMPORTANT: The job need not begin at the progress, so its first records must not be skipped as delivered.
@@ -190,6 +194,7 @@ impl Sources {
     pub(super) fn advance(
         &mut self,
         now: Instant,
+        stamp_ms: u64,
         own: &OpenLog,
         is_in_flight: impl Fn(Key) -> bool,
     ) {
@@ -206,6 +211,7 @@ impl Sources {
             return;
         }
         self.checked_at = Some(now);
+        self.epochs.forget_before(stamp_ms);
         let keys_from = |from| self.running.range(from..).map(|(key, _)| key);
         for key in self.checks.take(CHECKED_KEYS_MAX, keys_from) {
             let source = self.running.get_mut(&key).expect("it was just found");

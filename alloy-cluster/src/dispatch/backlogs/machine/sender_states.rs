@@ -60,6 +60,13 @@ impl Backlogs {
         self.peers.has_confirmed(name)
     }
 
+    /// Returns the incarnations of the members whose names come before this node's, also of absent ones, and then its own.
+    pub(crate) fn incarnations_up_to_own(&self) -> impl Iterator<Item = u64> {
+        let before = self.others.iter().take_while(|(name, _)| **name < self.me);
+        let before = before.map(|(_, other)| other.revision.incarnation);
+        before.chain([self.revision.incarnation])
+    }
+
     /// Returns the copies without an outcome that this node should hold for members that are gone.
     pub(crate) fn expected_copies(&self) -> Vec<CopyId> {
         let mut expected = Vec::new();
