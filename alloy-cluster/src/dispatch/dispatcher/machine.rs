@@ -787,7 +787,7 @@ impl Dispatcher {
             successes: self.health.successes(),
             is_superseded: false,
             pace: Some(self.health.pace(self.stamps.lead_ms())),
-            logs: self.logs.values().filter_map(SentLog::span).collect(),
+            logs: self.logs.values().filter_map(|log| log.span(now)).collect(),
         };
         self.context.backlogs.set_sender_state(now, sender_state);
     }

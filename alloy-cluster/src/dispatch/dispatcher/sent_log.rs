@@ -60,6 +60,10 @@ pub(super) struct SentLog {
     /// The log is behind until everything before this position is delivered.
     behind_until: Position,
     was_behind_at: Option<Instant>,
+    /// A time after which all undelivered records were appended, if this process knows one.
+    appended_after: Option<Instant>,
+    /// The next such time, and the end of the log at that time.
+    earlier_end: Option<(Instant, Position)>,
     sending: Sending,
     /// The position before which the former owner has delivered the records, as far as that was acted on.
     delivered_end: Position,
@@ -103,6 +107,8 @@ impl SentLog {
             is_index_outdated: false,
             backlog: None,
             was_behind_at: None,
+            appended_after: None,
+            earlier_end: None,
             sending: Sending::Paused,
             delivered_end: 0,
         }
@@ -242,7 +248,7 @@ impl SentLog {
     }
 
     /// Returns the undelivered part of the log, if the other members have to know it.
-    pub(super) fn span(&self) -> Option<LogSpan> {
+    pub(super) fn span(&self, now: Instant) -> Option<LogSpan> {
         let stream = self.copier.stream().filter(|stream| stream.has_begun());
         if !self.is_behind() && stream.is_none() {
             return None;
@@ -261,12 +267,17 @@ impl SentLog {
                 .copier
                 .stream()
                 .is_some_and(|stream| stream.has_left_out);
+        // A clock that jumps ahead moves the stamps apart, but the records cover no more time than before.
+        let age_ms = self.appended_after.map_or(u64::MAX, |after| {
+            now.saturating_duration_since(after).as_millis() as u64
+        });
+        let span_from = |from_ms| newest_ms.saturating_sub(from_ms).min(age_ms);
         Some(LogSpan {
             copy: stream.map(|stream| (stream.id(), stream.holder().name.clone())),
             records: if is_replayed { 0 } else { cursor.lag_records },
             end: self.log.end(),
-            span_ms: newest_ms.saturating_sub(oldest_ms),
-            uncopied_ms: newest_ms.saturating_sub(oldest_ms.max(copied_ms)),
+            span_ms: span_from(oldest_ms),
+            uncopied_ms: span_from(oldest_ms.max(copied_ms)),
         })
     }
 
@@ -305,6 +316,7 @@ impl SentLog {
 
     /// Pauses or resumes the log, and advances its copy.
     pub(super) fn advance(&mut self, context: &mut Context, need: Need, situation: Situation) {
+        self.follow_age(context.now);
         self.copier
             .follow_outcomes(context, &self.log, situation.is_informed);
         let delivered_by_owner = self.delivered_by_owner(context);
@@ -351,6 +363,15 @@ impl SentLog {
         }
     }
 
+    /// Moves `appended_after` on when the records from before the next time are delivered.
+    fn follow_age(&mut self, now: Instant) {
+        let (at, end) = *self.earlier_end.get_or_insert((now, self.log.end()));
+        if self.log.next_undelivered(0) >= end {
+            self.appended_after = Some(at);
+            self.earlier_end = Some((now, self.log.end()));
+        }
+    }
+
     /// Returns the records of an adopted log that its former owner has delivered, if that is news.
     fn delivered_by_owner(&self, context: &Context) -> Option<HandedOver> {
         let LogName::Adopted(copy) = self.name else {
@@ -366,5 +387,49 @@ impl SentLog {
             end,
             scope: Scope::All,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use alloy_wal::{Log, Options, Start, Wal as _};
+
+    use super::*;
+    use crate::dispatch::dispatcher::types::Flow;
+
+    /// Returns the span of two records whose stamps are 33 s apart, 3 s after the log was opened with the first ones.
+    fn span_ms(records_at_start: u64) -> u64 {
+        let (folder, now) = (tempfile::tempdir().unwrap(), Instant::now());
+        let wal = Arc::new(Log::open(folder.path(), Options::default()).unwrap());
+        let consumer = wal.consumer("sender", Start::Oldest).unwrap();
+        let mut log = SentLog::new(LogName::Own, OpenLog { wal, consumer }, Copier::default());
+        for (position, stamp_ms) in [(0, 1000), (1, 34_000)] {
+            if position == records_at_start {
+                log.follow_age(now);
+            }
+            log.log.wal.append(&[b"record"], stamp_ms).unwrap();
+            log.log.wal.write().unwrap();
+            let head = RecordHead {
+                position,
+                stamp_ms,
+                flow: Flow { key: 7, part: 0 },
+                is_shared: true,
+                is_read_again: false,
+            };
+            log.handle_indexed(&[head], position + 1);
+        }
+        let now = now + Duration::from_secs(3);
+        log.follow_age(now);
+        log.fall_behind();
+        log.finish_report(&Marks::default());
+        log.span(now).unwrap().span_ms
+    }
+
+    #[test]
+    fn a_jump_of_the_clock_does_not_count_but_the_time_before_a_start_does() {
+        assert_eq!(span_ms(0), 3000);
+        assert_eq!(span_ms(1), 33_000);
     }
 }
