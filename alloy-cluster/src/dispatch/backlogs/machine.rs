@@ -412,6 +412,12 @@ impl Backlogs {
             let held = self.held_keys(&self.others[name]);
             *backlog = Backlog::new(held, backlog.records, backlog.delivered);
         }
+        // An empty report outranks the backlog that a member which has stopped earlier may have saved.
+        for (name, other) in &self.others {
+            if other.backlog.is_empty() {
+                behind.push(self.as_absent(now, name, other));
+            }
+        }
         wire::seal(&extension.add_to(now, &wire::encode_saved(behind)))
     }
 

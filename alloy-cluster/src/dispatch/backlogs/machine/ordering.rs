@@ -148,6 +148,21 @@ mod tests {
     }
 
     #[test]
+    fn a_saved_empty_report_outranks_an_earlier_backlog_but_no_later_one() {
+        let now = Instant::now();
+        for (sequence, may_send) in [(2, true), (0, false)] {
+            let mut empty = gone();
+            (empty.revision.sequence, empty.backlog) = (sequence, Backlog::default());
+            let mut before = ready(now);
+            before.keep_absent(now, empty, None);
+            let mut after = ready(now);
+            after.restore(now, &before.save(now));
+            after.keep_absent(now, gone(), None);
+            assert_eq!(after.may_send(7, 300), may_send);
+        }
+    }
+
+    #[test]
     fn an_earlier_process_is_listed_only_while_records_wait_for_its_absent_holder() {
         let now = Instant::now();
         let log = LogSpan {
