@@ -15,6 +15,8 @@ from .limits import DELAY_S
 from .partition_limits import partition_limits
 from .restart_limits import restart_limits
 
+OF_ENDPOINT = ("endpoint away", "answers lost")
+
 
 @dataclasses.dataclass(frozen=True)
 class Charge:
@@ -47,8 +49,8 @@ class Checker:
         self.budgets: dict[Harm, list[Budget]] = collections.defaultdict(list)
         for budget in sorted(self.causes, key=lambda budget: budget.end):
             self.budgets[budget.harm].append(budget)
-        self.delays = [delay for hit in timeline.hits for delay in delays(hit, timeline)]
-        self.delays.sort(key=lambda delay: delay.begin)
+        self.delays = [(delay, hit) for hit in timeline.hits for delay in delays(hit, timeline)]
+        self.delays.sort(key=lambda pair: pair[0].begin)
         self.stalls = evidence.of("machine stalled")
 
     def check(self, evidence: Evidence) -> list[Charge]:
@@ -93,26 +95,37 @@ class Checker:
     def waits(
         self, evidence: Evidence, target: int, stored_times: dict[int, float]
     ) -> Iterator[Wait]:
-        # For each sample: its timestamp, when it was stored, and when all earlier answers were.
+        # For each sample: its timestamp, when it was stored, when all earlier answers were, and its answer.
         stored, delivered = [], -math.inf
         for answer in evidence.answers_of(target):
             at = stored_times.get(answer.number, math.inf)
             if answer.number in evidence.samples:
-                stored.append((evidence.samples[answer.number], at, delivered))
+                scrape = Arrival(answer.member, answer.at)
+                stored.append((evidence.samples[answer.number], at, delivered, scrape))
             delivered = max(delivered, at)
-        stored = [*sorted(stored), (math.inf, math.inf, delivered)]
-        for (newest, _, _), (_, ended, older) in itertools.pairwise(stored):
+        stored.sort(key=lambda sample: sample[:3])
+        stored.append((math.inf, math.inf, delivered, Arrival("", math.inf)))
+        for (newest, *_), (_, ended, older, scrape) in itertools.pairwise(stored):
             due = newest + INTERVAL_S
             if evidence.begin - INTERVAL_S < due < evidence.end - INTERVAL_S:
-                yield Wait(target, newest, ended, self.deadline(due, target, older))
+                yield Wait(target, newest, ended, self.deadline(due, target, older, scrape))
 
-    def deadline(self, due: float, target: int, older_delivered: float) -> float:
-        """Returns the time by which Prometheus has to get fresh data of a target that is due."""
-        until = due
-        for delay in self.delays:
+    def deadline(self, due: float, target: int, older_delivered: float, scrape: Arrival) -> float:
+        """Returns the time by which Prometheus has to get fresh data of a target that is due.
+
+        Once a sample is scraped and the older ones are delivered, new faults of other members do not delay it. They do if a
+        fault of the endpoint or of its own member has made it part of a backlog.
+        """
+        until, sendable = due, max(scrape.at, older_delivered) + DELAY_S
+        for delay, hit in self.delays:
             if delay.backlog_at is not None and older_delivered < delay.backlog_at:
                 continue
-            if target in delay.targets and delay.begin <= until + DELAY_S:
+            if target not in delay.targets or delay.begin > until + DELAY_S:
+                continue
+            is_on_its_way = hit.kind in OF_ENDPOINT or scrape.member in hit.members
+            if is_on_its_way and hit.end > scrape.at:
+                sendable = math.inf
+            if delay.begin <= sendable:
                 until = max(until, delay.end)
         until += DELAY_S
         # The time in which the machine stood still does not count.
