@@ -9,7 +9,7 @@ use crate::evidence::Stream;
 use crate::files::SHARED_FILES;
 use crate::promise::budgets::table::{self, Cause, DAMAGE, NO_POSITION, OVERLAP, SPLIT};
 use crate::promise::budgets::{self, Budget, Harm, Rules};
-use crate::promise::history::{Item, Ms, ROW_MS, SLOT_MS, TARGETS};
+use crate::promise::history::{Item, Ms, ROW_MS, SLOT_MS, Step, TARGETS};
 use crate::promise::run::{Hit, Run};
 use crate::promise::schedule::Kind;
 use crate::promise::times::{ABSENCE_MS, DETECTION_MS, LAST_MS, PAUSE_MS, TAKEOVER_MS};
@@ -184,6 +184,8 @@ fn of_shared_lines(run: &Run) -> Vec<Budget> {
     for hit in run.hits.iter().filter(|hit| hit.splits(run)) {
         let kind = hit.fault.kind;
         if kind == Kind::CutOff && !hit.overlaps(run) {
+            let lines = read_after_absence(hit, run);
+            budgets.push(Budget::new(hit.cause(SPLIT), Harm::Reread, lines));
             continue;
         }
         budgets.extend(budgets::of_partition(hit, run));
@@ -202,6 +204,15 @@ fn of_shared_lines(run: &Run) -> Vec<Budget> {
         budgets.push(Budget::new(cause, Harm::Reread, lines));
     }
     budgets
+}
+
+/// Returns the lines that a member sends as its network returns, if it has been cut off for so long that it reads all files.
+fn read_after_absence(hit: &Hit, run: &Run) -> Vec<Item> {
+    let meeting = hit.fault.end()..=hit.fault.end() + DETECTION_MS;
+    let is_own = |step: &Step| hit.processes.contains(&step.by) && meeting.contains(&step.at);
+    items(run, |item| {
+        hit.fault.lasts > ABSENCE_MS && run.history.items[&item].stored.iter().any(is_own)
+    })
 }
 
 /// Lines are lost only with a volume or before the agent has seen any, and read again only after a power failure.

@@ -425,6 +425,38 @@ fn a_removal_excuses_only_the_last_slot_of_a_target_that_is_being_handed_over() 
 }
 
 #[test]
+#[ignore = "tests the checker; .ci/run has it"]
+fn a_cut_off_excuses_a_second_read_only_after_a_minute_and_as_it_ends() {
+    let text = "seed 1, 3 members, until 90000 ms
+                15000 to 80000 ms: CutOff (0)";
+    let evidence = simulate(&Schedule::parse(text).unwrap()).evidence;
+    let rules = costs::rules(Stream::SharedLines);
+    for (began, at, is_own, is_excused) in [
+        (15_000, 84_000, true, true),
+        (15_000, 84_001, true, false),
+        (15_000, 84_000, false, false),
+        (20_000, 84_000, true, false),
+    ] {
+        let mut run = evidence.runs[&Stream::SharedLines].clone();
+        let hit = &mut run.hits[0];
+        (hit.fault.at, hit.fault.lasts) = (began, 80_000 - began);
+        let cut_off = *hit.processes.first().unwrap();
+        let mut lives = run.history.items.iter();
+        let (&line, life) = lives
+            .find(|(line, life)| line.due() > 30_000 && life.stored.len() == 1)
+            .unwrap();
+        let by = if is_own { cut_off } else { life.stored[0].by };
+        run.history.accept(line, Step { at, by });
+        run.history.store(line, Step { at, by });
+        let violations = checker::check(&run, &rules).violations;
+        let is_found = violations
+            .iter()
+            .any(|one| one.contains(&format!("{line:?}")));
+        assert_eq!(is_found, !is_excused, "{began} {at}: {violations:?}");
+    }
+}
+
+#[test]
 fn a_rollout_ends_with_one_version_and_doubles_nothing() {
     rollouts::Rollouts.check_seeds(3..4, rollouts::schedule);
 }
