@@ -272,6 +272,38 @@ fn a_member_that_restarts_within_a_slot_takes_it_once() {
 }
 
 #[test]
+fn a_member_that_was_cut_off_makes_up_only_for_a_slot_that_nobody_has_taken() {
+    learn_offsets();
+    // Both other members take targets of the first one. One of them drops its targets before their slot number 5.
+    let schedule = Schedule::parse(
+        "seed 8, 3 members
+         15000 to 29000 ms: CutOff (0)
+         22000 to 40000 ms: Unlisted (1)",
+    );
+    let mut world = World::new(&schedule.unwrap());
+    world.run_until(32_000);
+    for (key, host) in [(4, 0), (8, 0), (3, 2), (9, 2), (10, 2)] {
+        let slot = Item { key, number: 5 };
+        let scrapes = world.evidence.scrapes.iter().filter(|one| one.item == slot);
+        assert_eq!(Vec::from_iter(scrapes.map(|one| one.host)), [host], "{key}");
+    }
+}
+
+#[test]
+fn one_of_two_members_goes_on_with_the_series_of_the_other_after_a_cut_off() {
+    // Series begin and end while only the second member sees them, and some end just as the two meet.
+    let schedule = Schedule::parse(
+        "seed 8, 2 members, until 55000 ms
+         15000 to 43000 ms: CutOff (0)",
+    );
+    let verdict = Agents.verdict(&schedule.unwrap());
+    assert_eq!(verdict.violations, [""; 0]);
+    let mut counts = verdict.totals.counts();
+    let unmarked = counts.find(|(name, _)| *name == markers::UNMARKED);
+    assert_eq!(unmarked.map(|(_, count)| count), Some(0));
+}
+
+#[test]
 fn the_limits_excuse_nothing_without_their_facts() {
     let check = |text: &str, remove_fact: fn(&mut Evidence), expected: &str| {
         let mut evidence = simulate(&Schedule::parse(text).unwrap()).evidence;

@@ -156,7 +156,8 @@ impl Scraper {
         let scrapers = context.ownership.shared::<Scrapers>();
         scrapers.register(&current, &context.removal);
         let shard = context.ownership.shard(&context.id, sharing);
-        shard.prefer_later_states(slot_ahead_of_clock);
+        // If two members have had a target, the one with the later slot also knows the later series.
+        shard.prefer_later_states(slot_of);
         let known = Arc::downgrade(&current);
         let shown_labels = Arc::new(ShownLabels::default());
         let shown = Arc::downgrade(&shown_labels);
@@ -704,14 +705,6 @@ struct RunningTarget {
 /// that slot if the target has stopped.
 fn encode(slot_ms: i64, series: &[u8]) -> Bytes {
     [&slot_ms.to_le_bytes(), series].concat().into()
-}
-
-/// Returns the slot in a state if it is from a clock that is ahead. All other slots count as equal, because a member that was
-/// cut off notes slots as taken that it only assumes to be.
-fn slot_ahead_of_clock(state: &[u8]) -> Option<i64> {
-    const SKEW_MS_MAX: i64 = 1000;
-    let is_ahead = |slot_ms: &i64| *slot_ms > crate::now_ms() + SKEW_MS_MAX;
-    Some(slot_of(state).filter(is_ahead).unwrap_or(i64::MIN))
 }
 
 fn slot_of(state: &[u8]) -> Option<i64> {

@@ -76,7 +76,7 @@ impl SharedTarget {
         }
     }
 
-    /// Returns true if other members have probably taken the slots up to now. The next owner must not make up for them.
+    /// Returns true if other members have probably scraped the target since the last success here.
     pub(super) fn was_replaced(&self) -> bool {
         self.was_replaced
     }

@@ -212,16 +212,11 @@ impl Target {
 
     /// Ends the run, and sends its final state.
     pub(crate) fn end(self) {
-        let (slots, mut last_slot_ms) = (self.slots, self.last_slot_ms);
+        let (slots, last_slot_ms) = (self.slots, self.last_slot_ms);
         let ended_ms = match (last_slot_ms, self.last_time_ms) {
             (Some(slot_ms), Some(time_ms)) => slots.end(slot_ms, now_ms()).max(time_ms + 1),
             _ => now_ms(),
         };
-        let shared = self.scraper.shared.as_deref();
-        if shared.is_some_and(SharedTarget::was_replaced) {
-            // The last slot can be ahead of this member's clock.
-            last_slot_ms = last_slot_ms.max(Some(slots.last(now_ms())));
-        }
         // An error means that the component has stopped.
         let _ = self.ended.send(Ended {
             last_slot_ms,

@@ -196,32 +196,27 @@ async fn the_end_of_a_silence_discards_only_a_page_that_has_waited_for_the_netwo
 }
 
 #[tokio::test]
-async fn a_member_that_was_cut_off_from_several_makes_up_for_no_slot() {
+async fn a_member_that_is_cut_off_hands_over_only_the_slots_that_it_has_taken() {
     let world = World::new().await;
     let (shard, _) = cut_off_from_several(&world).await;
-    let living = begin(&world, &shard, world.recorder.clone());
-    until_async("a result", [], || !ups(&world).is_empty()).await;
-    let stopped_ms = now_ms();
-    living.stop.cancel();
-    let last_slot_ms = living
-        .task
-        .await
-        .unwrap()
-        .last_slot_ms
-        .expect("the slots count as taken");
-    assert!(last_slot_ms > stopped_ms - INTERVAL.as_millis() as i64);
-    assert_eq!(ups(&world)[0], 1.0);
+    let last_slot_after_scrapes = async |done_ms: i64| {
+        let before = Before {
+            done_ms: Some(done_ms),
+            ..Before::default()
+        };
+        let scrapes = world.targets.scrapes(0).len() + 2;
+        let living = begin_after(before, &world, &shard, world.recorder.clone());
+        until_async("scrapes", [], || world.targets.scrapes(0).len() >= scrapes).await;
+        living.stop.cancel();
+        living.task.await.unwrap().last_slot_ms.unwrap()
+    };
+    let old_ms = now_ms() - 1000;
+    world.targets.behave(0, Behaviour::Status(503));
+    assert_eq!(last_slot_after_scrapes(old_ms).await, old_ms);
+    world.targets.behave(0, Behaviour::Text);
+    assert!(last_slot_after_scrapes(old_ms).await > old_ms);
 
     // The previous owner's clock was ahead, so the next one has to know that slot.
-    let done_ms = Some(now_ms() + 30_000);
-    let before = Before {
-        done_ms,
-        ..Before::default()
-    };
-    let scrapes = world.targets.scrapes(0).len();
-    let living = begin_after(before, &world, &shard, world.recorder.clone());
-    until_async("a scrape", [], || world.targets.scrapes(0).len() > scrapes).await;
-    living.stop.cancel();
-    // A scrape that has ended meanwhile has taken the slot after it.
-    assert!(living.task.await.unwrap().last_slot_ms >= done_ms);
+    let ahead_ms = now_ms() + 30_000;
+    assert!(last_slot_after_scrapes(ahead_ms).await >= ahead_ms);
 }
