@@ -283,7 +283,7 @@ impl Outbox {
         // Waiting for a backlog would only keep the next owner from working.
         let is_in_vain = self.sender.endpoint_status().is_away() || link.lock().is_behind();
         let patience = if is_in_vain { Duration::ZERO } else { patience };
-        if !self.sender.flush(patience).await {
+        if !self.sender.flush_for_handover(patience).await {
             link.announce().await;
         }
     }

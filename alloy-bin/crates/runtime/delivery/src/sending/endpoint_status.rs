@@ -158,6 +158,13 @@ impl EndpointStatus {
         self.0.borrow().outage.is_some()
     }
 
+    /// Waits until the endpoint is [away](EndpointStatus::is_away).
+    pub(crate) async fn wait_for_outage(&self) {
+        let mut changes = self.0.subscribe();
+        // The channel stays open while `self` lives.
+        let _ = changes.wait_for(|state| state.outage.is_some()).await;
+    }
+
     /// Returns how long the last requests are awaited. If they were cut off, their data might be sent twice.
     pub(crate) fn answer_patience(&self) -> Duration {
         if self.is_away() {

@@ -174,15 +174,34 @@ impl Sender {
     /// Sends without waiting for requests to fill up, until the records that are in the log now are
     /// delivered. Returns false if `patience` is over first.
     pub(crate) async fn flush(&self, patience: Duration) -> bool {
+        self.flush_unless(patience, std::future::pending()).await
+    }
+
+    /// Does the same as [`Sender::flush`] for keys that move. Nobody scrapes a target meanwhile, and its next samples of
+    /// remote write wait for the older ones. So that flush ends at the first failure. Other data would be repeated or overtaken.
+    pub(crate) async fn flush_for_handover(&self, patience: Duration) -> bool {
+        if !self.delivery.policy.has_series {
+            return self.flush(patience).await;
+        }
+        let outage = self.endpoint_status().wait_for_outage();
+        self.flush_unless(patience, outage).await
+    }
+
+    async fn flush_unless(&self, patience: Duration, end: impl Future<Output = ()>) -> bool {
         self.flushes.send_modify(|flushes| *flushes += 1);
         self.hurry.notify_one();
-        let delivered = tokio::time::timeout(patience, self.endpoint_log.delivered()).await;
+        let delivering = tokio::time::timeout(patience, self.endpoint_log.delivered());
+        let is_delivered = tokio::select! {
+            biased;
+            delivered = delivering => delivered.is_ok(),
+            () = end => false,
+        };
         self.flushes.send_modify(|flushes| *flushes -= 1);
         if let Some(files) = &self.delivery.files {
             // A handover follows. The next owner repeats each batch that is not reported as delivered.
             files.wait_for_reports();
         }
-        delivered.is_ok()
+        is_delivered
     }
 
     /// Returns the piece of a record. If there is none, this is reported, and the record acknowledged.

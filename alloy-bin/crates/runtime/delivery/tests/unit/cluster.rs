@@ -771,3 +771,48 @@ async fn data_that_waits_apart_is_no_duplicate_of_the_rest_of_its_scrape_after_a
     store.refuse(|_| None);
     store.has(10).await;
 }
+
+/// Returns a member whose records wait for a flush, and another member.
+async fn pair_before_flush(world: &World) -> ([Member; 2], [Sending; 2]) {
+    let setup = Setup {
+        deadline: LONG,
+        ..DEFAULT
+    };
+    let one = member(world, "one", None, setup).await;
+    let two = member(world, "two", Some(&one), DEFAULT).await;
+    let sending = [send(&one.outbox), send(&two.outbox)];
+    one.sees_staying(1).await;
+    two.sees_staying(1).await;
+    one.accept(shared_lane(1), 0..5).await;
+    ([one, two], sending)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_flush_of_a_target_that_moves_ends_at_a_failure_and_its_next_samples_wait() {
+    let mut world = World::new().await;
+    world.policy = Policy::default().with_series();
+    world.receiver.answer(Answer::Refuse(503));
+    let ([one, two], _sending) = pair_before_flush(&world).await;
+    bounded(one.outbox.flush(LONG)).await;
+    two.accept(shared_lane(1), 5..10).await;
+    two.holds(5).await;
+    world.receiver.answer(Answer::Accept);
+    bounded(one.outbox.flush(Duration::ZERO)).await;
+    world.counts(|counts| counts.samples == 10).await;
+    assert!(arrived(&world.receiver, shared_lane(1)).is_sorted());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_flush_in_a_cluster_waits_for_a_slow_answer_and_for_a_retry_of_other_data() {
+    for policy in [Policy::default().with_series(), Policy::default()] {
+        let mut world = World::new().await;
+        world.policy = policy;
+        let store = store::Store::of(&mut world).await;
+        store.delay(|_| Duration::from_millis(300));
+        let mut fails = !policy.has_series;
+        store.fail_with(503, move |_| std::mem::take(&mut fails));
+        let ([one, _two], _sending) = pair_before_flush(&world).await;
+        bounded(one.outbox.flush(LONG)).await;
+        assert_eq!(one.outbox.log().lag_records, 0);
+    }
+}
