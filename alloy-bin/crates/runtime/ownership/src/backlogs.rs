@@ -353,9 +353,19 @@ impl Destination {
     /// Tells the other members to wait no longer for this member's backlog, unless a reload opens the destination
     /// again.
     pub fn withdraw_later(&self) {
+        self.withdraw_after(REOPEN_PATIENCE);
+    }
+
+    /// Does the same as [`Destination::withdraw_later`] without the wait, for a member that has neither records nor copies.
+    #[doc(hidden)]
+    pub fn withdraw_empty(&self) {
+        self.withdraw_after(Duration::ZERO);
+    }
+
+    fn withdraw_after(&self, patience: Duration) {
         let destination = self.clone();
         alloy_system::spawn(async move {
-            tokio::time::sleep(REOPEN_PATIENCE).await;
+            tokio::time::sleep(patience).await;
             if destination.core.openings.load(Ordering::Relaxed) == destination.opening {
                 destination.change(&mut Dispatcher::withdraw);
                 destination.announce().await;

@@ -59,11 +59,18 @@ impl Drop for Logs {
     /// backlog, and the other members would wait for that report after each interruption.
     fn drop(&mut self) {
         let has_runtime = tokio::runtime::Handle::try_current().is_ok();
+        let has_never_run = *self.is_running.get_mut();
         if let Some(Link::Cluster(destination)) = self.link.get()
-            && *self.is_running.get_mut()
+            && has_never_run
             && has_runtime
         {
-            destination.withdraw_later();
+            // The others have to wait for records that a reload may still open.
+            let has_other_logs = !lock(&self.adopted).is_empty() || !lock(&self.copies).is_empty();
+            if self.own.endpoint_log.is_empty() && !has_other_logs {
+                destination.withdraw_empty();
+            } else {
+                destination.withdraw_later();
+            }
         }
     }
 }
