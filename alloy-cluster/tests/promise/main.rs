@@ -5,7 +5,7 @@
 //! | --- | --- |
 //! | `schedule.rs`, `faults.rs` | the faults that a seed gives, and their effects |
 //! | `schedules.txt` | schedules that show a rule of the product which few seeds reach |
-//! | `long_splits.txt` | further such schedules, which are not part of the totals |
+//! | `long_faults.txt` | further such schedules, which are not part of the totals |
 //! | `world.rs`, `member.rs`, `disk.rs` | the network and the endpoint, one process, and its volume |
 //! | `jobs.rs`, `sources.rs` | the program on top of the library |
 //! | `tables.rs` | another program, with positions and sources that change |
@@ -107,8 +107,8 @@ fn the_listed_schedules_stay_within_their_budgets() {
 }
 
 #[test]
-fn long_splits_stay_within_their_budgets() {
-    SUITE.check_list(include_str!("long_splits.txt"));
+fn long_faults_stay_within_their_budgets() {
+    SUITE.check_list(include_str!("long_faults.txt"));
 }
 
 #[test]
