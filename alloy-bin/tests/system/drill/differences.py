@@ -87,7 +87,7 @@ def of_slots(evidence: Evidence, target: int) -> Iterator[Difference]:
             dropped = tuple(
                 Arrival(answer.member, answer.at)
                 for answer in answers
-                if not any(is_of(write, answer) for write in writes)
+                if not any(is_of(write, answer, answers) for write in writes)
             )
             yield Difference(Harm.SCRAPE_LOST, subject, steps, target, dropped)
         writers = [answer.member for answer in answers if answer.number in evidence.samples]
@@ -100,9 +100,13 @@ def of_slots(evidence: Evidence, target: int) -> Iterator[Difference]:
                 yield Difference(Harm.SLOT_DOUBLED, subject, steps, target)
 
 
-def is_of(write: Write, answer: Answer) -> bool:
-    """Says whether a request with a sample of the answer's slot is from its member, or from one that has adopted the answer."""
-    return write.member == answer.member or any(
+def is_of(write: Write, answer: Answer, slot: list[Answer]) -> bool:
+    """Says whether a request with a sample of the answer's slot is from its member, or from one that has adopted the answer.
+
+    A member probes a late scrape with its `up` alone, which has no number. That names the answer if the slot has no other.
+    """
+    is_known = write.member == answer.member or slot == [answer]
+    return is_known or any(
         sample.name == "answer" and sample.value == answer.number for sample in write.samples
     )
 
