@@ -264,8 +264,9 @@ def of_traces(evidence: Evidence) -> Iterator[Difference]:
             elif not copies and not is_late:
                 yield Difference(Harm.TRACE_INCOMPLETE, subject, steps_of(trace.spans))
             for _ in copies[1:]:
-                # A member that delivers a span may have had it since it was pushed.
-                held = tuple(Arrival(copy.member, push.at) for copy in copies)
+                # A member that delivers a span has got it at the first attempt, or by the acknowledgement.
+                times = (push.at, push.acknowledged)
+                held = tuple(Arrival(copy.member, at) for at in times for copy in copies)
                 yield Difference(Harm.SPAN_DOUBLED, subject, held + copies)
 
 
