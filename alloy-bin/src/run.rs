@@ -199,7 +199,8 @@ async fn serve(mut flags: RunFlags, mut more: MoreFlags) -> anyhow::Result<ExitC
     if more.staged_rollout {
         graph.stage_rollouts(more.trial_time);
     }
-    let unowned_logs = Arc::new(UnownedLogs::new(flags.storage.clone()));
+    let unowned_logs = UnownedLogs::new(flags.storage.clone()).with_suspension(graph.suspension());
+    let unowned_logs = Arc::new(unowned_logs);
     let support = (!flags.disable_support_bundle).then(|| {
         let recent_log = Box::new(Logs::recent);
         Arc::new(server::Support {

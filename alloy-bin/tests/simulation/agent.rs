@@ -52,6 +52,7 @@ impl Agent {
             .args(configuration.is_staged.then_some("--config.staged-rollout"))
             .arg(format!("--server.http.listen-addr={address}:{HTTP_PORT}"))
             .arg("--cluster.enabled")
+            .args((!configuration.has_copies).then_some("--cluster.backlog-copies=false"))
             .arg(format!("--cluster.node-name={name}"))
             .arg(format!("--cluster.join-addresses={MEMBERS_NAME}"))
             .current_dir(folder)

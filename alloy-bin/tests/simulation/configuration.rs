@@ -45,7 +45,9 @@ pub(crate) struct Configuration {
     sample_limit: u64,
     release: u64,
     scrape_label: String,
-    drops_all: bool,
+    pub(crate) drops_all: bool,
+    mirror_path: &'static str,
+    pub(crate) has_copies: bool,
     queue_config: String,
     has_sums: bool,
     has_tenants: bool,
@@ -86,6 +88,8 @@ impl Configuration {
             release: 0,
             scrape_label: "all".to_owned(),
             drops_all: false,
+            mirror_path: "mirror",
+            has_copies: true,
             queue_config: small_requests.unwrap_or_default(),
             has_sums: false,
             has_tenants: choice(Kind::FailingTenant).is_some(),
@@ -104,6 +108,11 @@ impl Configuration {
             // No page reaches this limit.
             _ => self.sample_limit += 1,
         }
+    }
+
+    /// Gives the second endpoint for samples a path that it does not have.
+    pub(crate) fn break_mirror(&mut self) {
+        self.mirror_path = "mirror/nowhere";
     }
 
     pub(crate) fn lengthen_batch_wait(&mut self) {
@@ -197,7 +206,8 @@ prometheus.remote_write "store" {{ endpoint {{ url = "http://{ENDPOINTS}/samples
         match self.workload {
             Workload::OnlyScrapes => String::new(),
             Workload::Mirror => format!(
-                r#"prometheus.remote_write "mirror" {{ endpoint {{ url = "http://{ENDPOINTS}/mirror" }}; wal {{ segment_bytes = "1MiB" }} }}"#
+                r#"prometheus.remote_write "mirror" {{ endpoint {{ url = "http://{ENDPOINTS}/{}" }}; wal {{ segment_bytes = "1MiB" }} }}"#,
+                self.mirror_path
             ),
             Workload::Files | Workload::MirroredFiles => self.file_pipelines(),
             Workload::Pushes => push_pipelines(),

@@ -21,6 +21,7 @@
 //! | `releases.rs` | the comparison of all listed schedules with the last release |
 //! | `totals.txt` | the totals that the fixed sets may not exceed |
 //! | `rollouts.rs` | the runs that check staged rollouts |
+//! | `suspensions.rs` | the backlog of a member that may run no configuration |
 //!
 //! Three to five agents discover and scrape 18 targets. The seed's remainder by eight adds nothing (0, 4), shared and local log
 //! files (1), these with a second endpoint (5), pushed traces with tail sampling and deltas (2, 6), a second endpoint for
@@ -64,6 +65,7 @@ mod schedules;
 mod servers;
 mod store;
 mod sums;
+mod suspensions;
 mod targets;
 mod world;
 

@@ -367,6 +367,12 @@ impl Dispatcher {
         self.is_handing_over = true;
     }
 
+    /// Takes back [`hand_over`](Dispatcher::hand_over), for a member that stays and opens its logs again.
+    #[doc(hidden)]
+    pub fn end_hand_over(&mut self) {
+        self.is_handing_over = false;
+    }
+
     /// Returns true if a member stays that could take this member's records.
     pub fn has_heirs(&self) -> bool {
         !self.context.possible_holders().is_empty()

@@ -63,6 +63,11 @@ pub trait Component: Send + Sync + Sized + 'static {
     /// Runs the component until `stop` is cancelled.
     async fn run(&self, stop: CancellationToken);
 
+    /// Gives the data that an earlier run has left to other members. It is called in place of `run`, if this member may not
+    /// run its configuration.
+    #[doc(hidden)]
+    async fn hand_over(&self) {}
+
     /// Applies new arguments, after a change of the configuration or of a value that the block refers
     /// to. An error means that the running component cannot apply them and has to be rebuilt.
     fn update(&self, arguments: Self::Arguments) -> anyhow::Result<()>;
@@ -115,6 +120,7 @@ pub struct Removal(Arc<Reasons>);
 struct Reasons {
     is_removed: AtomicBool,
     is_restarted: AtomicBool,
+    is_suspended: AtomicBool,
 }
 
 impl Removal {
@@ -138,6 +144,18 @@ impl Removal {
     /// disk. Useful when `run` is about to return.
     pub fn has_successor(&self) -> bool {
         self.0.is_restarted.load(Ordering::Relaxed)
+    }
+
+    /// Notes that the component is removed because this member may run no configuration, while the others go on with theirs.
+    #[doc(hidden)]
+    pub fn announce_suspension(&self) {
+        self.0.is_suspended.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns true after [`Removal::announce_suspension`].
+    #[doc(hidden)]
+    pub fn is_suspension(&self) -> bool {
+        self.0.is_suspended.load(Ordering::Relaxed)
     }
 }
 
@@ -423,6 +441,9 @@ fn at_header(block: &Block, error: &anyhow::Error) -> Diagnostics {
 pub trait Running: Send + Sync {
     /// See [`Component::run`].
     async fn run(&self, stop: CancellationToken);
+    /// See [`Component::hand_over`].
+    #[doc(hidden)]
+    async fn hand_over(&self) {}
     /// See [`Component::update`].
     fn update(&self, block: &Block, scope: &Scope) -> Result<(), Refusal>;
     /// See [`Component::collect`].
@@ -451,6 +472,10 @@ struct Built<C>(C);
 impl<C: Component> Running for Built<C> {
     async fn run(&self, stop: CancellationToken) {
         self.0.run(stop).await;
+    }
+
+    async fn hand_over(&self) {
+        self.0.hand_over().await;
     }
 
     fn update(&self, block: &Block, scope: &Scope) -> Result<(), Refusal> {

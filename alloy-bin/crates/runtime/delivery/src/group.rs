@@ -200,6 +200,12 @@ impl<X> Group<X> {
         reporting.shutdown().await;
     }
 
+    /// See [`Component::hand_over`](alloy_component::Component::hand_over).
+    pub(crate) async fn hand_over(&self) {
+        wait_for_all(&mut self.spawn(|outbox| async move { outbox.hand_over_unsent().await }))
+            .await;
+    }
+
     /// Waits until everything that was accepted before the call is synced.
     pub async fn durable(&self) {
         for (outbox, _) in &self.members {
@@ -328,15 +334,17 @@ fn run_outbox(
     stop: CancellationToken,
     removal: Removal,
 ) -> BoxFuture<'static, ()> {
-    // A component that replaces this one continues with its logs.
-    let patience = move || {
-        if removal.has_successor() {
-            Duration::ZERO
-        } else {
-            ANSWER_TIMEOUT
-        }
-    };
-    Box::pin(async move { outbox.run_in(agent, stop, patience).await })
+    Box::pin(async move {
+        // A component that replaces this one continues with its logs.
+        let patience = || {
+            if removal.has_successor() {
+                Duration::ZERO
+            } else {
+                ANSWER_TIMEOUT
+            }
+        };
+        outbox.run_in(agent, &removal, stop, patience).await;
+    })
 }
 
 async fn wait_for_all(tasks: &mut JoinSet<()>) {

@@ -37,7 +37,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use alloy_component::{Attempt, ConsumeError};
+use alloy_component::{Attempt, ConsumeError, Removal};
 use alloy_formats::telemetry::{Collect, Page, metrics};
 use alloy_ownership::{Ownership, Relay};
 pub use group::Group;
@@ -76,7 +76,7 @@ pub use wal::journal::StoredRecord as Found;
 
 use alloy_cluster::timeouts::IDLE_INTERVAL;
 use cluster::dispatching::Dispatching;
-use cluster::leaving::Leaving;
+use cluster::leaving::{Leaving, SUSPENSION_TIME};
 use cluster::link::Link;
 use cluster::logs::Logs;
 use sending::sender::Sender;
@@ -292,13 +292,14 @@ impl Outbox {
     /// that moment. Records that are left stay in the log for the next start. A member that leaves its cluster hands
     /// them to another member.
     pub async fn run(&self, stop: CancellationToken, flush: impl FlushLimit) {
-        self.run_in(None, stop, flush).await;
+        self.run_in(None, &Removal::default(), stop, flush).await;
     }
 
     /// Does the same as [`Outbox::run`]. If the agent stops and its volume is ephemeral, this uses the time that the agent has.
     async fn run_in(
         &self,
         agent: Option<Ownership>,
+        removal: &Removal,
         stop: CancellationToken,
         flush: impl FlushLimit,
     ) {
@@ -311,16 +312,37 @@ impl Outbox {
             dispatching = Box::pin(ephemeral::send_until(deadline, &self.logs, dispatching)).await;
             patience = patience.min(deadline.saturating_duration_since(Instant::now()));
         }
-        Box::pin(self.stop(dispatching, patience)).await;
+        let suspension = removal.is_suspension().then(|| self.suspension()).flatten();
+        Box::pin(self.stop(dispatching, self.leaving().or(suspension), patience)).await;
     }
 
-    /// Sends for at most `patience`, and closes all logs.
-    async fn stop(&self, mut dispatching: Dispatching, patience: Duration) {
+    /// Hands the samples of an earlier run to other members without a request to the endpoint, and closes all logs. They
+    /// would be overtaken otherwise. Other data can wait on the volume until this member runs.
+    async fn hand_over_unsent(&self) {
+        let has_samples = self.sender.delivery.policy.has_series && !self.logs.is_empty();
+        let Some(leaving) = self.suspension().filter(|_| has_samples) else {
+            return;
+        };
+        let mut dispatching = Dispatching::start(self.logs.clone());
+        // IMPORTANT: this comes before the dispatcher runs, because the endpoint is that of a version which has passed no trial.
+        leaving.link.lock().hand_over();
+        dispatching.run_until(Box::pin(leaving.run_unsent())).await;
+        leaving.finish(dispatching).await;
+        self.logs.close().await;
+    }
+
+    /// Sends for at most `patience`, hands the rest over if the member is `leaving`, and closes all logs.
+    async fn stop(
+        &self,
+        mut dispatching: Dispatching,
+        leaving: Option<Leaving<'_>>,
+        patience: Duration,
+    ) {
         let stopped = Instant::now();
-        match self.leaving() {
+        match leaving {
             Some(leaving) => {
                 dispatching.run_until(Box::pin(leaving.run(patience))).await;
-                dispatching.finish(leaving.deadline).await;
+                leaving.finish(dispatching).await;
             }
             None => {
                 dispatching
@@ -342,11 +364,24 @@ impl Outbox {
 
     /// Returns the last work on the logs, if this is a member that leaves its cluster.
     fn leaving(&self) -> Option<Leaving<'_>> {
+        let (ownership, _) = self.cluster.get()?;
+        self.leaving_until(ownership.leave_deadline()?)
+    }
+
+    /// Returns the last work on the logs of a member that stays in its cluster, and may run no configuration.
+    fn suspension(&self) -> Option<Leaving<'_>> {
+        let leaving = self.leaving_until(Instant::now() + SUSPENSION_TIME)?;
+        Some(Leaving {
+            does_member_stay: true,
+            ..leaving
+        })
+    }
+
+    fn leaving_until(&self, deadline: Instant) -> Option<Leaving<'_>> {
         let (ownership, relay) = self.cluster.get()?;
         let link @ Link::Cluster(destination) = self.logs.link.get()? else {
             return None;
         };
-        let deadline = ownership.leave_deadline()?;
         Some(Leaving {
             logs: &self.logs,
             link,
@@ -354,6 +389,7 @@ impl Outbox {
             relay,
             member: ownership.me(),
             deadline,
+            does_member_stay: false,
         })
     }
 

@@ -117,6 +117,10 @@ where
         }
     }
 
+    async fn hand_over(&self) {
+        self.sink.endpoints().hand_over().await;
+    }
+
     fn update(&self, arguments: A) -> anyhow::Result<()> {
         anyhow::ensure!(
             arguments == self.arguments,

@@ -191,11 +191,11 @@ impl Live {
 
     /// Stops the component by `deadline`. If it does not stop in time, its task is aborted.
     pub(super) async fn stop(&self, deadline: Instant) {
+        let deadline = deadline.min(Instant::now() + STOP_PATIENCE);
         let Some(mut task) = self.lock().task.take() else {
-            return;
+            return self.hand_over(deadline).await;
         };
         task.stop.cancel();
-        let deadline = deadline.min(Instant::now() + STOP_PATIENCE);
         if timeout_at(deadline, &mut task.watcher).await.is_err() {
             tracing::error!(
                 component_id = &**self.id(),
@@ -203,6 +203,15 @@ impl Live {
             );
             task.work.abort();
             let _ = task.watcher.await;
+        }
+    }
+
+    /// Lets a component that was never started pass on its stored data, if this member may not run it.
+    async fn hand_over(&self, deadline: Instant) {
+        let is_due = self.context.removal.is_suspension() && !self.lock().was_started;
+        if let Some(running) = self.running().filter(|_| is_due) {
+            // The data that is left stays on the volume.
+            let _ = timeout_at(deadline, self.account().scope(running.hand_over())).await;
         }
     }
 

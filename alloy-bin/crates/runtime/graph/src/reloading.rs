@@ -116,6 +116,9 @@ impl Inner {
 
     /// Removes all components. The settings of the agent stay, and with them the protection of its port.
     pub(super) async fn unload(self: &Arc<Self>) -> Result<(), String> {
+        for live in self.live_components() {
+            live.context.removal.announce_suspension();
+        }
         let nothing = Parsed::new(Arc::new(Original {
             path: self.path().to_owned(),
             texts: Vec::new(),

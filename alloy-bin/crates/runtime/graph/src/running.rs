@@ -760,7 +760,7 @@ impl Inner {
             .expect("no code panics while holding it")
     }
 
-    fn live_components(&self) -> Vec<Arc<Live>> {
+    pub(super) fn live_components(&self) -> Vec<Arc<Live>> {
         components(&self.state().nodes).cloned().collect()
     }
 

@@ -49,8 +49,9 @@ impl Dispatching {
             settings.is_ordered = !own.options.endpoint.takes_spans;
             let open = |log: &Sender| log.endpoint_log.for_dispatcher();
             let adopted = adopted.iter().map(|(name, log)| (*name, open(log)));
-            link.lock()
-                .open(settings, open(own), adopted.collect(), copies);
+            let mut dispatcher = link.lock();
+            dispatcher.end_hand_over();
+            dispatcher.open(settings, open(own), adopted.collect(), copies);
         } else {
             sending.insert(LogName::Own, own.start());
         }

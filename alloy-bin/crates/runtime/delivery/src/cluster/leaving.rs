@@ -1,9 +1,10 @@
-//! The logs of a member that leaves: it sends what it can, and hands the rest to members that stay.
+//! The logs of a member that leaves, or that may run no configuration: it sends what it can, and hands the rest to members that stay.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::dispatching::Dispatching;
 use super::link::Link;
 use super::logs::Logs;
 use super::older_members;
@@ -15,6 +16,8 @@ use alloy_ownership::{Destination, Relay};
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 /// The time for the hand-over if the other components have used up the deadline.
 const HAND_OVER_TIME_MIN: Duration = Duration::from_secs(3);
+/// The time for the hand-over of a member that may run no configuration. A component has 20 s to stop.
+pub(crate) const SUSPENSION_TIME: Duration = Duration::from_secs(12);
 
 /// The end of the logs of one endpoint.
 pub(crate) struct Leaving<'a> {
@@ -24,13 +27,35 @@ pub(crate) struct Leaving<'a> {
     pub(crate) relay: &'a Relay,
     pub(crate) member: String,
     pub(crate) deadline: Instant,
+    /// True if the member stays in the cluster without these logs.
+    pub(crate) does_member_stay: bool,
 }
 
 impl Leaving<'_> {
     /// Sends the records, or hands them over. The dispatcher has to run meanwhile.
     pub(crate) async fn run(&self, patience: Duration) {
-        let link = self.link;
         self.send(patience).await;
+        self.hand_over().await;
+    }
+
+    /// Hands over the records of logs that have just been opened. The dispatcher has to run meanwhile.
+    pub(crate) async fn run_unsent(&self) {
+        // The reports of the others tell who can take records, and which ones a holder has adopted already.
+        let is_informed = |dispatcher: &Dispatcher| dispatcher.backlogs().is_ready();
+        self.link.wait_until(self.deadline, &is_informed).await;
+        self.hand_over().await;
+    }
+
+    /// Ends the dispatcher's tasks. The others then wait no longer for a member that stays.
+    pub(crate) async fn finish(&self, dispatching: Dispatching) {
+        dispatching.finish(self.deadline).await;
+        if self.does_member_stay {
+            self.logs.withdraw(self.destination);
+        }
+    }
+
+    async fn hand_over(&self) {
+        let link = self.link;
         if !self.destination.staying_members().is_empty() {
             let dissolving = self.logs.own.set_aside().dissolve();
             // The hand-over needs the other half, also for the records of healthy tenants.

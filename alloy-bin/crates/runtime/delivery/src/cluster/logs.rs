@@ -23,8 +23,8 @@ use crate::wal::endpoint_log::{EndpointLog, WINDOW};
 use crate::wal::unowned::SET_ASIDE;
 use crate::{LogLimits, LogState, Options};
 use alloy_cluster::delivery::{Copied, CopyName, CopySize, LogName};
-use alloy_ownership::BacklogStatus;
 use alloy_ownership::internal::lock;
+use alloy_ownership::{BacklogStatus, Destination};
 
 /// The names of the folders with the adopted logs and with the copies.
 const ADOPTED: &str = "adopted";
@@ -64,13 +64,7 @@ impl Drop for Logs {
             && has_never_run
             && has_runtime
         {
-            // The others have to wait for records that a reload may still open.
-            let has_other_logs = !lock(&self.adopted).is_empty() || !lock(&self.copies).is_empty();
-            if self.own.endpoint_log.is_empty() && !has_other_logs {
-                destination.withdraw_empty();
-            } else {
-                destination.withdraw_later();
-            }
+            self.withdraw(destination);
         }
     }
 }
@@ -94,6 +88,21 @@ impl Logs {
             adopted: Mutex::new(adopted),
             copies: Mutex::new(copies),
         })
+    }
+
+    /// Returns true if the own log has no records, and there are no logs of other members.
+    pub(crate) fn is_empty(&self) -> bool {
+        let has_other_logs = !lock(&self.adopted).is_empty() || !lock(&self.copies).is_empty();
+        self.own.endpoint_log.is_empty() && !has_other_logs
+    }
+
+    /// Ends the wait of the other members for these logs. They go on waiting a while for records, which a reload may still open.
+    pub(super) fn withdraw(&self, destination: &Destination) {
+        if self.is_empty() {
+            destination.withdraw_empty();
+        } else {
+            destination.withdraw_later();
+        }
     }
 
     /// Returns the logs that are sent, beginning with the endpoint's own.

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use alloy_wal::{CursorsState, Inspection, SegmentEntry, SegmentState};
+use tokio::sync::watch;
 
 use super::endpoint_log::CONSUMER;
 use super::open_logs;
@@ -20,6 +21,11 @@ const UNOWNED: Fault = Fault::warning(
     "WAL without an endpoint",
     "a WAL has no endpoint, so its data is not sent",
     "Configure the endpoint again, or remove the folder.",
+);
+const SUSPENDED: Fault = Fault::warning(
+    "WAL without a configuration",
+    "a WAL is not sent while this member may run no configuration",
+    "Keep the volume. The data is sent when the member runs a version that has its endpoint.",
 );
 
 /// A file that marks the folder of a log that was assigned to no endpoint.
@@ -210,6 +216,8 @@ fn own_content(directory: &Path) -> Content {
 pub struct UnownedLogs {
     storage: PathBuf,
     found: Mutex<UnownedLog>,
+    /// True while the agent runs no components, so that no log has an endpoint.
+    is_suspended: Option<watch::Receiver<bool>>,
 }
 
 #[derive(Debug, Default)]
@@ -225,7 +233,15 @@ impl UnownedLogs {
         UnownedLogs {
             storage,
             found: Mutex::default(),
+            is_suspended: None,
         }
+    }
+
+    /// Sets the channel that tells whether this member may run no configuration.
+    #[doc(hidden)]
+    pub fn with_suspension(mut self, is_suspended: watch::Receiver<bool>) -> Self {
+        self.is_suspended = Some(is_suspended);
+        self
     }
 
     /// Repeats the search forever.
@@ -253,17 +269,18 @@ impl UnownedLogs {
             }
             found.unowned.insert(path.clone(), content(path).waiting());
         }
+        let is_suspended = self.is_suspended.as_ref().is_some_and(|it| *it.borrow());
         let describe = |(path, waiting): (&PathBuf, &Option<Waiting>)| {
-            Some(
-                Unowned {
-                    path: path.clone(),
-                    waiting: (*waiting)?,
-                }
-                .to_string(),
-            )
+            let (path, waiting) = (path.clone(), (*waiting)?);
+            Some(match is_suspended {
+                true => format!("{} records wait in {}", waiting.records, path.display()),
+                false => Unowned { path, waiting }.to_string(),
+            })
         };
         let logs: Vec<String> = found.unowned.iter().filter_map(describe).collect();
-        set_fault(&UNOWNED, (!logs.is_empty()).then(|| logs.join("; ")));
+        let detail = (!logs.is_empty()).then(|| logs.join("; "));
+        set_fault(&SUSPENDED, detail.as_ref().filter(|_| is_suspended));
+        set_fault(&UNOWNED, detail.as_ref().filter(|_| !is_suspended));
     }
 }
 
