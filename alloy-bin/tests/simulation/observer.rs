@@ -107,6 +107,7 @@ impl World {
                 pending,
                 holders: others.iter().copied().collect(),
                 lacks_copy: true,
+                backlog_records: 0,
                 has_inherited: true,
             });
             if !hosts.is_empty() {

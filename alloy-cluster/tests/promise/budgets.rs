@@ -260,6 +260,27 @@ pub(crate) fn delivered_without_sync(run: &Run) -> usize {
     items.len()
 }
 
+/// Returns the size of the backlogs whose holders have lost their power as the owners died. A copy is synced late, so its records
+/// can be torn. They then count as lost, although the receiver may have them.
+pub(crate) fn records_in_torn_copies(run: &Run) -> u64 {
+    const DEATHS: [Kind; 4] = [
+        Kind::Kill,
+        Kind::PowerFailure,
+        Kind::LostDisk,
+        Kind::LostNode,
+    ];
+    let is_torn = |owner: &&Hit| {
+        run.hits.iter().any(|holder| {
+            let times = holder.fault.at.saturating_sub(DETECTION_MS)..=holder.fault.end();
+            holder.fault.kind == Kind::PowerFailure
+                && holder.hosts.iter().any(|host| owner.holders.contains(host))
+                && times.contains(&owner.fault.at)
+        })
+    };
+    let owners = (run.hits.iter()).filter(|hit| DEATHS.contains(&hit.fault.kind));
+    owners.filter(is_torn).map(|hit| hit.backlog_records).sum()
+}
+
 /// Returns the items that one fault may cost.
 fn of_fault(hit: &Hit, run: &Run) -> Vec<Budget> {
     let (at, end) = (hit.fault.at, hit.fault.end());

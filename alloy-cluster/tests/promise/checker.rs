@@ -5,7 +5,7 @@ use std::fmt;
 use std::ops::AddAssign;
 
 use super::budgets::table::Cause;
-use super::budgets::{Budget, Harm, Rules, delivered_without_sync};
+use super::budgets::{Budget, Harm, Rules, delivered_without_sync, records_in_torn_copies};
 use super::freshness::Exceptions;
 use super::history::{Item, Life, SLOT_MS, TARGETS};
 use super::run::Run;
@@ -73,7 +73,8 @@ pub(crate) fn check(run: &Run, rules: &Rules) -> Verdict {
     let lost = history.items.values().filter(|life| life.stored.is_empty());
     let has_holes = (run.hits.iter()).any(|hit| hit.fault.kind == Kind::PowerFailure);
     let torn = if has_holes { lost.count() } else { 0 };
-    if history.reported_lost > (damages.count() + torn + delivered_without_sync(run)) as u64 {
+    let own = (damages.count() + torn + delivered_without_sync(run)) as u64;
+    if history.reported_lost > own + records_in_torn_copies(run) {
         violations.push(format!(
             "Reported: {} records count as lost",
             history.reported_lost

@@ -241,6 +241,31 @@ fn the_checker_finds_one_lost_doubled_or_late_item() {
     }
 }
 
+#[test]
+fn delivered_records_may_count_as_lost_only_in_a_torn_copy() {
+    let schedule = Schedule::parse(
+        "seed 1810195, 3 members
+         25271 to  50850 ms: FlakyEndpoint (0)
+         27739 to  88208 ms: SlowSender (376366)
+         90926 to 100143 ms: PowerFailure (814295)
+         92249 to  99256 ms: LostNode (843223)",
+    );
+    let run = SUITE.simulate(&schedule.unwrap());
+    let is_reported = |change: fn(&mut Run)| {
+        let mut run = run.clone();
+        change(&mut run);
+        let violations = SUITE.check(&run).violations;
+        violations.iter().any(|one| one.starts_with("Reported"))
+    };
+    assert!(!is_reported(|_| ()));
+    // Another member has had the copy.
+    assert!(is_reported(|run| run.hits[3].holders.clear()));
+    // The count is larger than the backlog.
+    assert!(is_reported(|run| {
+        run.history.reported_lost += run.hits[3].backlog_records;
+    }));
+}
+
 /// Returns true if the rule for delays applies to a scrape: no fault is near it, except an outage that it has waited for.
 fn has_to_be_fresh(run: &Run, item: Item) -> bool {
     let Some(stored) = run.history.advances.get(&item) else {

@@ -26,6 +26,7 @@ impl World {
             pending: self.run.history.pending().collect(),
             holders: BTreeSet::new(),
             lacks_copy: false,
+            backlog_records: 0,
             has_inherited: false,
         };
         self.add_work(&mut hit);
@@ -152,6 +153,7 @@ impl World {
                     (0..self.machines.len())
                         .filter(|other| status.holders.contains(&self.machines[*other].name)),
                 );
+                hit.backlog_records = hit.backlog_records.max(status.backlog_records);
                 hit.has_inherited |= status.adopted_records > 0
                     || status.backlog_age.as_millis() > u128::from(self.time.ms - member.started);
                 hit.lacks_copy |= status.uncopied_records > 0

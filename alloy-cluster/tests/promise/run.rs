@@ -54,6 +54,8 @@ pub(crate) struct Hit {
     pub(crate) backlog_keys: BTreeSet<Key>,
     /// The items that the receiver lacks at the beginning.
     pub(crate) pending: BTreeSet<Item>,
+    /// The size of these backlogs. Only the library's simulation needs it.
+    pub(crate) backlog_records: u64,
     /// The machines that hold copies of these backlogs.
     pub(crate) holders: BTreeSet<Host>,
     /// True if records that are seconds old have no copy.
