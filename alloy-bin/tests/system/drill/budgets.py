@@ -593,7 +593,8 @@ def delays(hit: Hit, timeline: Timeline) -> list[Delay]:
             wait = dataclasses.replace(takeover(hit, timeline), backlog_at=hit.begin - LAST_S)
             return [Delay(hit.targets, hit.begin, hit.begin + TAKEOVER_S), wait, meeting]
         case "full disk":
-            moves = [Delay(hit.targets, at, at + TAKEOVER_S) for at in attempts(hit, timeline)]
+            times = [at for at in attempts(hit, timeline) if holds_targets(hit, timeline, at)]
+            moves = [Delay(hit.targets, at, at + TAKEOVER_S) for at in times]
             return [*moves, *waits_for_taker(hit, timeline)]
         case "targets unlisted":
             until = taken_over(hit, timeline)
@@ -603,6 +604,15 @@ def delays(hit: Hit, timeline: Timeline) -> list[Delay]:
                 for pause in timeline.pauses(hit, target)
             ]
     return []
+
+
+def holds_targets(hit: Hit, timeline: Timeline, at: float) -> bool:
+    """A member keeps no target from the others while it waits for its discovery, or while they work beyond a split."""
+    (name,) = hit.members
+    if name in timeline.members_in(at + FLIGHT_S, "without discovery"):
+        return False
+    is_apart = bool(timeline.members_in(at, "split")) and not timeline.reached(name, at)
+    return not (is_apart and timeline.working(at) - hit.members)
 
 
 def retransmission(hit: Hit, timeline: Timeline) -> Delay:

@@ -176,6 +176,9 @@ class Timeline:
         until = (
             event.end if event.kind == "full disk" else min(event.end, event.begin + DETECTION_S)
         )
+        waiting = [self.members_in(at, "without discovery") for at in (event.begin, until)]
+        if event.kind == "split" and all(set(event.members) <= names for names in waiting):
+            return False
         answers = [answer for answer in self.evidence.answers_of(target) if answer.at <= until]
         earlier = sum(answer.at <= event.begin for answer in answers)
         answers = answers[max(0, earlier - 1) :]
