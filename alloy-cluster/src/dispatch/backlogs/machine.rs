@@ -310,13 +310,17 @@ impl Backlogs {
                 own,
                 absent,
             }) if revision.incarnation == node.incarnation => {
-                self.outgoing
-                    .push_back((from.clone(), Message::Received(revision).encode()));
-                self.peers.handle_report(now, &node, own.is_some());
+                let lacks_report = self.peers.handle_report(now, &node, own.is_some());
                 if let Some(backlog) = own {
                     self.keep_own_report(now, from, revision, backlog, extension.own.take());
                 }
                 self.keep_passed_on(now, absent, extension);
+                // IMPORTANT: The member acts on the confirmation, so it needs the news of its absence first.
+                if lacks_report {
+                    self.handle_timeout(now);
+                }
+                self.outgoing
+                    .push_back((from.clone(), Message::Received(revision).encode()));
             }
             Ok(Message::Received(revision))
                 if revision.incarnation == self.revision.incarnation =>

@@ -129,18 +129,21 @@ impl Peers {
     }
 
     /// Notes a report of a member. A member that has ignored this node's reports so far gets one at once.
-    pub(super) fn handle_report(&mut self, now: Instant, from: &Node, has_backlog: bool) {
+    /// Returns true in that case.
+    pub(super) fn handle_report(&mut self, now: Instant, from: &Node, has_backlog: bool) -> bool {
         // The view may not show yet that the member understands reports.
         let peer = self.peer(now, from);
         if peer.answer == Answer::NoDestination {
             (peer.answer, peer.received) = (Answer::Nothing, 0);
         }
-        if peer.received == 0 || peer.unanswered > 1 {
+        let lacks_report = peer.received == 0 || peer.unanswered > 1;
+        if lacks_report {
             peer.send_at = Some(now);
         }
         if has_backlog {
             peer.answer = Answer::Backlog;
         }
+        lacks_report
     }
 
     pub(super) fn handle_no_destination(&mut self, from: &NodeName) {
@@ -180,10 +183,9 @@ impl Peers {
         peer.is_some_and(|peer| peer.unanswered > 1)
     }
 
-    /// Returns true from a member's arrival in the view until it has answered its first report, or is silent.
-    pub(super) fn awaits_first_answer(&self, name: &NodeName) -> bool {
-        let peer = self.by_name.get(name).filter(|_| !self.is_silent(name));
-        peer.is_some_and(|peer| peer.received == 0 && peer.answer != Answer::NoDestination)
+    /// Returns true if the member has confirmed a report since it has come into the view.
+    pub(super) fn has_confirmed(&self, name: &NodeName) -> bool {
+        self.by_name.get(name).is_some_and(|peer| peer.received > 0)
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -206,33 +208,5 @@ impl Peers {
             unanswered: 0,
             answer,
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_wait_for_a_first_answer_ends_with_any_answer_or_with_the_first_repetition() {
-        let is_awaited_after = |event: fn(&mut Peers, &NodeName, Instant)| {
-            let (now, node) = (Instant::now(), Node::new("a", ([10, 0, 0, 1], 1).into()));
-            let mut peers = Peers::new(now);
-            assert!(!peers.awaits_first_answer(&node.name));
-            peers.peer(now, &node);
-            peers.take_due(now);
-            event(&mut peers, &node.name, now);
-            peers.awaits_first_answer(&node.name)
-        };
-        assert!(is_awaited_after(|_, _, _| ()));
-        assert!(!is_awaited_after(
-            |peers, name, _| peers.handle_received(name, 1, 1)
-        ));
-        assert!(!is_awaited_after(
-            |peers, name, _| peers.handle_no_destination(name)
-        ));
-        assert!(!is_awaited_after(
-            |peers, _, now| _ = peers.take_due(now + RETRY_INTERVAL)
-        ));
     }
 }

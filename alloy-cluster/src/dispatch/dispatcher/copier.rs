@@ -231,8 +231,7 @@ impl Copier {
         if !self.is_stream_fit(context, need) {
             self.cancel(context);
         }
-        let needs_stream = self.stream.is_none() && need != Need::None && !log.is_empty();
-        if needs_stream && !self.awaits_returned_holder(context) {
+        if self.stream.is_none() && need != Need::None && !log.is_empty() {
             self.begin(context, need);
         }
         let purpose = match need {
@@ -306,13 +305,6 @@ impl Copier {
         }
     }
 
-    /// Returns true if a holder is back, and has not told yet whether it has adopted its copy. If a new copy of the same
-    /// records were adopted, too, the backlog would grow with each failure of the link.
-    fn awaits_returned_holder(&self, context: &Context) -> bool {
-        let mut open = self.made.iter().filter(|made| made.stage == Stage::Current);
-        open.any(|made| context.backlogs.awaits_first_answer(&made.holder))
-    }
-
     /// Ends a stream of which no member has records.
     fn forget_stream(&mut self) {
         if let Some(stream) = self.stream.take() {
@@ -360,9 +352,18 @@ impl Copier {
         if need == Need::Relief {
             holders.retain(|node| context.is_able(&node.name));
         }
+        let backlogs = &context.backlogs;
+        holders.retain(|node| {
+            backlogs.has_confirmed(&node.name) || backlogs.is_heard(context.now, &node.name)
+        });
         let Some(holder) = holders.first().copied().cloned() else {
             return;
         };
+        // A member that returns may have adopted these records, or may still have their originals. If it adopted a new copy
+        // before both know that, the backlog would grow with each failure of the link.
+        if !backlogs.has_confirmed(&holder.name) {
+            return;
+        }
         let stream = Stream::new(context, holder, scope);
         if self.made.len() == MADE_MAX {
             self.made.pop_front();
@@ -376,5 +377,100 @@ impl Copier {
         });
         self.is_changed = true;
         self.stream = Some(stream);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::dispatch::backlogs::Backlog;
+    use crate::dispatch::backlogs::sender_state::SenderState;
+    use crate::dispatch::dispatcher::types::DeliveryOptions;
+    use crate::membership::{Member, Node, View};
+    use crate::timeouts::{ANSWER_TIMEOUT, RETRY_INTERVAL};
+
+    /// Returns the members "a", "b" and "c", which have just come into each other's views.
+    fn meeting() -> [Context; 3] {
+        let (now, names) = (Instant::now(), ["a", "b", "c"]);
+        let members = names.map(|name| Member::new(Node::new(name, ([10, 0, 0, 1], 1).into())));
+        let view = Arc::new(View::new(1, members.into()).with_versions(|_| u8::MAX));
+        names.map(|name| {
+            let mut context = Context::new(now, name.into(), DeliveryOptions::default(), 0);
+            let sender_state = SenderState {
+                stamp_ms: 0,
+                read_at: now,
+                is_able: true,
+                has_given_up: false,
+                is_only_probing: false,
+                successes: 0,
+                is_superseded: false,
+                logs: Vec::new(),
+                pace: None,
+            };
+            context.view = view.clone();
+            context.backlogs.set_view(now, view.clone());
+            context.backlogs.set_own(now, Backlog::default());
+            context.backlogs.set_sender_state(now, sender_state);
+            context
+        })
+    }
+
+    /// Returns the messages that are due for one member, and drops the others.
+    fn sent(from: &mut Context, to: &Context) -> Vec<Bytes> {
+        from.backlogs.handle_timeout(from.now);
+        let messages = std::iter::from_fn(|| from.backlogs.poll_message());
+        let messages = messages.filter(|(name, _)| *name == to.me);
+        messages.map(|(_, message)| message).collect()
+    }
+
+    fn pass(from: &mut Context, to: &mut Context) {
+        for message in sent(from, to) {
+            to.backlogs.handle_message(to.now, &from.me, &message);
+        }
+    }
+
+    fn holder(context: &mut Context) -> Option<NodeName> {
+        let mut copier = Copier::default();
+        copier.begin(context, Need::Backup);
+        copier.stream.map(|stream| stream.holder().name.clone())
+    }
+
+    #[test]
+    fn a_member_gets_a_copy_only_after_both_have_told_their_adoptions() {
+        let [mut a, mut b, _] = meeting();
+        pass(&mut b, &mut a);
+        assert_eq!(holder(&mut a), None);
+
+        let adopted = CopyOutcome::Adopted { end: 5 };
+        b.backlogs.publish(b.now, 1, adopted);
+        a.backlogs.publish(a.now, 2, adopted);
+        // The first report of "a" and its confirmation are lost.
+        sent(&mut a, &b);
+        a.backlogs.report_to_all(a.now);
+        pass(&mut a, &mut b);
+        assert_eq!(b.backlogs.outcome(2), Some(adopted));
+        for message in sent(&mut b, &a) {
+            assert_eq!(holder(&mut a), None);
+            a.backlogs.handle_message(a.now, &b.me, &message);
+        }
+        assert_eq!(a.backlogs.outcome(1), Some(adopted));
+        assert_eq!(holder(&mut a), Some(b.me));
+    }
+
+    #[test]
+    fn the_next_member_gets_the_copy_if_the_best_one_stays_silent() {
+        let [mut a, mut b, mut c] = meeting();
+        pass(&mut b, &mut a);
+        pass(&mut a, &mut c);
+        pass(&mut c, &mut a);
+        assert_eq!(holder(&mut a), None);
+
+        a.now += ANSWER_TIMEOUT + RETRY_INTERVAL;
+        a.backlogs.handle_timeout(a.now);
+        assert_eq!(holder(&mut a), Some(c.me));
     }
 }

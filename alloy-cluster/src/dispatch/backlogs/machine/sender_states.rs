@@ -43,15 +43,21 @@ impl Backlogs {
     /// Returns the sender states of the present members that answer, or have just reported. The others may be outdated.
     pub(crate) fn heard(&self, now: Instant) -> impl Iterator<Item = &SenderState> {
         self.present()
-            .filter(move |(name, other)| {
-                !self.peers.is_silent(name) || now < other.read_at + ANSWER_TIMEOUT
-            })
+            .filter(move |(name, _)| self.is_heard(now, name))
             .map(|(_, other)| other)
     }
 
-    /// Returns true if a member has just come into the view, so that its last report may be from before its absence.
-    pub(crate) fn awaits_first_answer(&self, name: &NodeName) -> bool {
-        self.peers.awaits_first_answer(name)
+    /// Returns true if the member answers, or has just reported.
+    pub(crate) fn is_heard(&self, now: Instant, name: &NodeName) -> bool {
+        let other = self.others.get(name);
+        let sender_state = other.and_then(|other| other.sender_state.as_ref());
+        !self.peers.is_silent(name)
+            || sender_state.is_some_and(|other| now < other.read_at + ANSWER_TIMEOUT)
+    }
+
+    /// Returns true if the member has confirmed a report since it has come into the view. It has sent its own before that.
+    pub(crate) fn has_confirmed(&self, name: &NodeName) -> bool {
+        self.peers.has_confirmed(name)
     }
 
     /// Returns the incarnations of the members whose names come before this node's, also of absent ones, and then its own.
