@@ -622,7 +622,8 @@ def retransmission(hit: Hit, timeline: Timeline) -> Delay:
         is_old = bool(write.samples) and all(sample.at < hit.end for sample in write.samples)
         if is_old and write.member in hit.members and write.at <= 2 * hit.end - hit.begin:
             until = max(until, write.at)
-    waiting = dataclasses.replace(hit, begin=hit.end, end=until - INTERVAL_S)
+    # The first packets pass just before the drill notes the end.
+    waiting = dataclasses.replace(hit, begin=hit.end - FLIGHT_S, end=until - INTERVAL_S)
     return Delay(timeline.scraped_by(waiting), hit.end, until)
 
 
