@@ -185,6 +185,9 @@ def death(hit: Hit, timeline: Timeline) -> list[Budget]:
     if hit.kind in ("cut off", "split"):
         cause, until = hit.cause(table.SPLIT), noticed
     scrapes, spans = items_in(until - last, INTERVAL_S), items_in(until - last, SPAN_S)
+    # Clients that have waited for a member send their spans at once.
+    pushes = [push for trace in timeline.evidence.traces for push in trace.spans]
+    counted = sum(last <= push.acknowledged <= hit.begin + FLIGHT_S for push in pushes)
     # A successor that is new has no list of the series yet.
     changes = timeline.during(
         last - INTERVAL_S, noticed, "starting", "leaving", "split", *FAILED, *UNABLE
@@ -217,7 +220,7 @@ def death(hit: Hit, timeline: Timeline) -> list[Budget]:
         open_traces(hit),
         grant(cause, Harm.DELTA_LOST, items_in(LAST_S, DELTA_S), last, until),
         grant(cause, Harm.DELTA_DOUBLED, 1, last, until),
-        grant(cause, Harm.COUNT_LOST, items_in(LAST_S, SPAN_S), last, until),
+        grant(cause, Harm.COUNT_LOST, counted, last, until),
     ]
 
 
