@@ -13,7 +13,7 @@ from .evidence import INTERVAL_S, TARGETS, Arrival, Evidence
 from .hits import Timeline
 from .limits import DELAY_S
 from .partition_limits import partition_limits
-from .restart_limits import restart_limits
+from .restart_limits import restart_delays, restart_limits
 
 OF_ENDPOINT = ("endpoint away", "answers lost")
 
@@ -49,7 +49,11 @@ class Checker:
         self.budgets: dict[Harm, list[Budget]] = collections.defaultdict(list)
         for budget in sorted(self.causes, key=lambda budget: budget.end):
             self.budgets[budget.harm].append(budget)
-        self.delays = [(delay, hit) for hit in timeline.hits for delay in delays(hit, timeline)]
+        self.delays = [
+            (delay, hit)
+            for hit in timeline.hits
+            for delay in (*delays(hit, timeline), *restart_delays(hit, timeline))
+        ]
         self.delays.sort(key=lambda pair: pair[0].begin)
         self.stalls = evidence.of("machine stalled")
 

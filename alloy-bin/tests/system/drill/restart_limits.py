@@ -1,13 +1,13 @@
-"""The budgets for what a member keeps on its volume through a restart. Each needs its facts in the evidence."""
+"""The budgets for what a member keeps on its volume when it stops or is killed. Each needs its facts in the evidence."""
 
 from collections.abc import Iterator
 
 from . import table
-from .budgets import TRACES, Budget, grant, items_in
+from .budgets import SPAN_S, TRACES, Budget, Delay, grant, items_in, oldest_undelivered
 from .differences import Harm
-from .evidence import DECISION_WAIT_S, DELTA_S, INTERVAL_S
-from .hits import Hit, Timeline
-from .limits import FLIGHT_S
+from .evidence import BACKLOG_WAIT_S, DECISION_WAIT_S, DELTA_S, INTERVAL_S, TRACE_S
+from .hits import FAILED, Hit, Timeline
+from .limits import FLIGHT_S, LAST_S
 
 # The time after a start in which a member decides on none of its traces.
 START_DECISION_S = 10
@@ -19,6 +19,17 @@ def restart_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
     if hit.kind == "stopped":
         yield from backlog_of_last_starter(hit, timeline)
         yield from unreported_backlog(hit, timeline)
+        yield from backlog_on_lost_volume(hit, timeline)
+
+
+def restart_delays(hit: Hit, timeline: Timeline) -> Iterator[Delay]:
+    """The members that return do not know that a backlog is lost. They wait for 2 s plus twice the time that it covers."""
+    outage = outage_of_lost_volume(hit, timeline)
+    starts = [one for one in timeline.hits if one.kind == "starting" and one.begin > hit.begin]
+    if outage and starts:
+        covered_s = hit.begin - oldest_undelivered(hit, outage, timeline.evidence)
+        wait_s = min(BACKLOG_WAIT_S, 2 + 2 * covered_s)
+        yield Delay(hit.targets, hit.begin, starts[0].end + wait_s)
 
 
 def traces_of_earlier_kills(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
@@ -58,6 +69,34 @@ def unreported_backlog(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
     unaware = {name for fault in faults for name in fault.members}
     if all(start.members <= unaware | hit.members for start in starts):
         yield from overtaken_since(hit, max(fault.begin for fault in faults) - FLIGHT_S)
+
+
+def backlog_on_lost_volume(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """All members stop in an outage, so each keeps its backlog. This one loses its volume."""
+    outage = outage_of_lost_volume(hit, timeline)
+    if not outage:
+        return
+    cause, end = hit.cause(table.NO_COPY), hit.begin + FLIGHT_S
+    first = outage.begin - FLIGHT_S
+    scrapes = items_in(end - first + INTERVAL_S, INTERVAL_S)
+    yield grant(cause, Harm.SCRAPE_LOST, scrapes, first - INTERVAL_S, end, members=hit.members)
+    yield grant(cause, Harm.MARKER_LOST, 1, first - INTERVAL_S, end, members=hit.members)
+    # The drill does not see which member has a trace or a total.
+    pushed = outage.begin - DECISION_WAIT_S - LAST_S
+    for harm in (Harm.SPAN_LOST, Harm.TRACE_INCOMPLETE):
+        yield grant(cause, harm, items_in(end - pushed, TRACE_S), pushed, end)
+    for harm, pause_s in ((Harm.COUNT_LOST, SPAN_S), (Harm.DELTA_LOST, DELTA_S)):
+        begin = outage.begin - LAST_S
+        yield grant(cause, harm, items_in(end - begin, pause_s), begin, end)
+
+
+def outage_of_lost_volume(hit: Hit, timeline: Timeline) -> Hit | None:
+    """Returns the outage in which a member has stopped and lost its volume, if all others have stopped within a second."""
+    running = timeline.present(hit.begin + 1) | timeline.members_in(hit.begin + 1, *FAILED)
+    losses = own(hit, timeline.during(hit.begin, hit.end, "volume lost"))
+    if hit.kind != "stopped" or running or not losses:
+        return None
+    return next(iter(timeline.during(hit.begin, hit.begin, "endpoint away")), None)
 
 
 def overtaken_since(hit: Hit, begin: float) -> Iterator[Budget]:
