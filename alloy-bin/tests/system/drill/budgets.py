@@ -592,9 +592,8 @@ def delays(hit: Hit, timeline: Timeline) -> list[Delay]:
         case "split":
             # When the sides meet, fresh samples wait until Prometheus has refused those that both have scraped.
             meeting = Delay(timeline.scraped_by(hit), hit.end, hit.end + TAKEOVER_S)
-            # Both sides reach the endpoint, so a sample waits longer than the takeover only for older ones.
-            wait = dataclasses.replace(takeover(hit, timeline), backlog_at=hit.begin - LAST_S)
-            return [Delay(hit.targets, hit.begin, hit.begin + TAKEOVER_S), wait, meeting]
+            waits = waits_across_split(hit, timeline)
+            return [Delay(hit.targets, hit.begin, hit.begin + TAKEOVER_S), *waits, meeting]
         case "full disk":
             times = [at for at in attempts(hit, timeline) if holds_targets(hit, timeline, at)]
             moves = [Delay(hit.targets, at, at + TAKEOVER_S) for at in times]
@@ -607,6 +606,28 @@ def delays(hit: Hit, timeline: Timeline) -> list[Delay]:
                 for pause in timeline.pauses(hit, target)
             ]
     return []
+
+
+def waits_across_split(hit: Hit, timeline: Timeline) -> Iterator[Delay]:
+    """Both sides reach the endpoint, so a sample waits longer than the takeover only for older ones.
+
+    A side waits no longer for a target once it has sent one of its own scrapes from the time of the split.
+    """
+    evidence, wait = timeline.evidence, takeover(hit, timeline)
+    for target in wait.targets:
+        sides = {
+            answer.number: answer.member in hit.members
+            for answer in evidence.answers_of(target)
+            if answer.at > hit.begin + FLIGHT_S
+        }
+        sent = {True: math.inf, False: math.inf}
+        for write in evidence.writes:
+            side = write.member in hit.members
+            values = (one.value for one in write.samples if one.name == "answer")
+            if any(value is not None and sides.get(int(value)) == side for value in values):
+                sent[side] = min(sent[side], write.at)
+        end = min(wait.end, max(sent.values()))
+        yield Delay(frozenset({target}), hit.begin, end, backlog_at=hit.begin - LAST_S)
 
 
 def holds_targets(hit: Hit, timeline: Timeline, at: float) -> bool:
