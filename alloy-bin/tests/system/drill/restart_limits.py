@@ -1,5 +1,6 @@
-"""The budgets for what a member keeps on its volume when it stops or is killed. Each needs its facts in the evidence."""
+"""The budgets for what a member keeps on its volume when it ends, or lacks when it starts. Each needs its facts in the evidence."""
 
+import itertools
 from collections.abc import Iterator
 
 from . import table
@@ -20,6 +21,8 @@ def restart_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         yield from backlog_of_last_starter(hit, timeline)
         yield from unreported_backlog(hit, timeline)
         yield from backlog_on_lost_volume(hit, timeline)
+    if hit.kind == "targets unlisted":
+        yield from series_unknown_to_starter(hit, timeline)
 
 
 def restart_delays(hit: Hit, timeline: Timeline) -> Iterator[Delay]:
@@ -97,6 +100,20 @@ def outage_of_lost_volume(hit: Hit, timeline: Timeline) -> Hit | None:
     if hit.kind != "stopped" or running or not losses:
         return None
     return next(iter(timeline.during(hit.begin, hit.begin, "endpoint away")), None)
+
+
+def series_unknown_to_starter(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """An owner copies a target's series only after a scrape. So a member that starts after the last one takes over without them."""
+    for target in hit.targets:
+        for last, after in itertools.pairwise(timeline.evidence.answers_of(target)):
+            if last.member not in hit.members or after.member in hit.members:
+                continue
+            starts = timeline.during(last.at, after.at, "starting")
+            has_started = any(after.member in start.members for start in starts)
+            if has_started and hit.overlaps(last.at + INTERVAL_S, last.at + INTERVAL_S):
+                cause = table.Cause(table.UNABLE_OWNER, hit.begin, after.at)
+                only = frozenset({target})
+                yield grant(cause, Harm.MARKER_LOST, 1, after.at, after.at, targets=only)
 
 
 def overtaken_since(hit: Hit, begin: float) -> Iterator[Budget]:
