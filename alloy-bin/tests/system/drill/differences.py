@@ -146,7 +146,9 @@ def of_order(evidence: Evidence, target: int) -> Iterator[Difference]:
     phase_ms = phase_of([at for at, _ in evidence.ups[target]])
     for pair in itertools.pairwise(evidence.stored_answers_of(target)):
         first, second = (slot_of(evidence.samples[answer.number], phase_ms) for answer in pair)
-        if second < first:
+        # Two members can scrape at the same moment, and the target then answers them in either order.
+        has_true_time = pair[1].at - evidence.samples[pair[1].number] <= FLIGHT_S
+        if second < first and not (has_true_time and pair[0].member != pair[1].member):
             steps = tuple(Arrival(answer.member, answer.at) for answer in pair)
             yield Difference(Harm.SCRAPE_DISORDERED, f"target {target}", steps, target)
 
