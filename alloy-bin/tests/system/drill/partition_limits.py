@@ -28,7 +28,9 @@ def overtaken_markers(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
             if (last.member in hit.members) == (after.member in hit.members):
                 continue
             later = [one for one in answers if one.generation() > last.generation()]
-            witnesses = {one.member for one in answers if one.generation() == last.generation()}
+            # A member that has given the target back before this split has forgotten its series.
+            recent = [one for one in answers if one.at >= hit.begin - INTERVAL_S or one == last]
+            witnesses = {one.member for one in recent if one.generation() == last.generation()}
             ends = [next((one for one in later if one.member == name), None) for name in witnesses]
             if any(ends) and not any(end and end.number in evidence.samples for end in ends):
                 only = frozenset({target})
