@@ -10,10 +10,14 @@ from .evidence import INTERVAL_S, LINE_S
 from .hits import ALL_TARGETS, Hit, Timeline
 from .limits import DETECTION_S, FLIGHT_S
 
+# No member notices a split sooner than this.
+NOTICED_S_MIN = 1
+
 
 def partition_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
     if hit.kind == "split":
         yield from overtaken_markers(hit, timeline)
+        yield from spans_without_answer(hit, timeline)
     if hit.kind == "cut off":
         yield from failed_scrapes(hit, timeline)
         yield from lines_at_stop(hit, timeline)
@@ -35,6 +39,16 @@ def overtaken_markers(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
             if any(ends) and not any(end and end.number in evidence.samples for end in ends):
                 only = frozenset({target})
                 yield grant(cause, Harm.MARKER_LOST, 1, after.at, after.at, targets=only)
+
+
+def spans_without_answer(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """A span reaches the owner of its trace as a split begins, and the answer is lost. Its client waits until the next owner has it, too."""
+    for trace in timeline.evidence.traces:
+        for push in trace.spans:
+            if push.at <= hit.begin + FLIGHT_S and push.acknowledged >= hit.begin + NOTICED_S_MIN:
+                cause = table.Cause(table.NO_ANSWER, push.at, push.at)
+                for harm in (Harm.SPAN_DOUBLED, Harm.COUNT_DOUBLED):
+                    yield grant(cause, harm, 1, push.at, push.at)
 
 
 def failed_scrapes(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
