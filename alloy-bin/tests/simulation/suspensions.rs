@@ -23,14 +23,26 @@ fn the_samples_of_a_member_that_may_not_start_go_to_another_one() {
         let mut world = restarted(8, has_copies, remove_saved_version);
         assert_all_stored(&world, 0, BACKLOG);
         assert!(world.ask(0, "/-/ready").is_none());
-        // With copies, the volume still has those of other members' backlogs.
-        assert_eq!(problems_with_logs(&mut world).is_empty(), !has_copies);
+        assert_eq!(problems_with_logs(&mut world), [""; 0]);
         // The member sends new samples when it runs again, and none of the old ones.
         let reverted = revert(&mut world);
         assert_all_stored(&world, 0, reverted + 10_000..reverted + 20_000);
         let mut refused = world.evidence.refused.iter();
         assert_eq!(refused.find(|(step, _)| step.at > reverted), None);
     }
+}
+
+#[test]
+fn a_member_that_may_not_start_holds_no_copy_of_the_backlog_that_it_has_handed_over() {
+    // The third member is the only heir. It loses its volume after the second one is back.
+    let faults =
+        format!("{RESTART}\n31000 to 45000 ms: Restart (1)\n62000 to 99000 ms: LostDisk (2)");
+    let mut world = start(8, true, &faults);
+    world.run_until(35_500);
+    remove_saved_version(&world);
+    world.run_until(90_000);
+    assert!(world.ask(0, "/-/ready").is_none());
+    (0..3).for_each(|host| assert_all_stored(&world, host, BACKLOG));
 }
 
 #[test]

@@ -58,6 +58,11 @@ impl Context {
         member.is_some_and(|member| member.phase == Phase::Leaving)
     }
 
+    /// Returns true if the member has the destination, and has not withdrawn from it.
+    pub(super) fn takes_part(&self, name: &NodeName) -> bool {
+        self.backlogs.present().any(|(other, _)| other == name)
+    }
+
     /// Returns true if the member can store and deliver.
     pub(super) fn is_able(&self, name: &NodeName) -> bool {
         let mut present = self.backlogs.present();

@@ -325,7 +325,8 @@ impl Copier {
         if stream.is_given() {
             return true;
         }
-        if context.is_leaving(&holder.name) {
+        // A log that gets no further records sends no batches, so no timeout would show that its holder has withdrawn.
+        if context.is_leaving(&holder.name) || !context.takes_part(&holder.name) {
             return false;
         }
         match need {
@@ -459,6 +460,24 @@ mod tests {
         }
         assert_eq!(a.backlogs.outcome(1), Some(adopted));
         assert_eq!(holder(&mut a), Some(b.me));
+    }
+
+    #[test]
+    fn a_holder_loses_its_copy_if_it_withdraws_but_not_if_it_is_silent() {
+        let [mut a, mut b, _] = meeting();
+        pass(&mut a, &mut b);
+        pass(&mut b, &mut a);
+        let mut copier = Copier::default();
+        copier.begin(&mut a, Need::Backup);
+
+        a.now += ANSWER_TIMEOUT + RETRY_INTERVAL;
+        a.backlogs.handle_timeout(a.now);
+        assert!(copier.stream.is_some() && copier.is_stream_fit(&a, Need::Backup));
+
+        b.now = a.now;
+        b.backlogs.withdraw(b.now);
+        pass(&mut b, &mut a);
+        assert!(!copier.is_stream_fit(&a, Need::Backup));
     }
 
     #[test]

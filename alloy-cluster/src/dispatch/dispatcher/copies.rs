@@ -66,6 +66,8 @@ pub(super) struct Room {
     pub(super) limit_bytes: u64,
     pub(super) segment_bytes: u64,
     pub(super) is_writable: bool,
+    /// True if this member gives its logs away, and then closes them.
+    pub(super) is_handing_over: bool,
 }
 
 impl Copies {
@@ -245,6 +247,9 @@ impl Copies {
         }
         if context.is_leaving(&context.me) {
             return Err("it leaves");
+        }
+        if room.is_handing_over {
+            return Err("it hands over its own backlog");
         }
         // The handover of a member that cannot deliver begins as a copy.
         let is_backup = batch.intent == Intent::Keep && !context.has_given_up(&from.name);

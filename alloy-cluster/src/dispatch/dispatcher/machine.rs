@@ -611,6 +611,7 @@ impl Dispatcher {
             limit_bytes: own.log.wal.stats().limit_bytes,
             segment_bytes: self.settings.segment_bytes,
             is_writable: !self.health.progress.is_unwritable,
+            is_handing_over: self.is_handing_over,
         })
     }
 

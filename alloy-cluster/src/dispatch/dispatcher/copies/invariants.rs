@@ -109,6 +109,7 @@ mod tests {
             limit_bytes: 1000,
             segment_bytes: 0,
             is_writable: true,
+            is_handing_over: false,
         };
         let batch = RecordBatch {
             id: 1,

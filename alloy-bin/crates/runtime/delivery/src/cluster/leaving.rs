@@ -121,9 +121,10 @@ impl Leaving<'_> {
             );
         }
         if left > 0 {
-            let reason = reason
-                .as_deref()
-                .unwrap_or("the time is over (--cluster.leave-timeout)");
+            let reason = reason.as_deref().unwrap_or(match self.does_member_stay {
+                true => "the time for the hand-over is over",
+                false => "the time is over (--cluster.leave-timeout)",
+            });
             tracing::warn!(
                 endpoint,
                 records = left,
