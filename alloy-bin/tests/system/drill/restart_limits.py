@@ -4,11 +4,20 @@ import itertools
 from collections.abc import Iterator
 
 from . import table
-from .budgets import SPAN_S, TRACES, Budget, Delay, grant, items_in, oldest_undelivered
+from .budgets import (
+    REDISCOVERY_S,
+    SPAN_S,
+    TRACES,
+    Budget,
+    Delay,
+    grant,
+    items_in,
+    oldest_undelivered,
+)
 from .differences import Harm
 from .evidence import BACKLOG_WAIT_S, DECISION_WAIT_S, DELTA_S, INTERVAL_S, TRACE_S
 from .hits import FAILED, Hit, Timeline
-from .limits import FLIGHT_S, LAST_S
+from .limits import DETECTION_S, FLIGHT_S, LAST_S
 
 # The time after a start in which a member decides on none of its traces.
 START_DECISION_S = 10
@@ -21,6 +30,7 @@ def restart_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         yield from backlog_of_last_starter(hit, timeline)
         yield from unreported_backlog(hit, timeline)
         yield from backlog_on_lost_volume(hit, timeline)
+        yield from targets_that_count_as_removed(hit, timeline)
     if hit.kind == "targets unlisted":
         yield from series_unknown_to_starter(hit, timeline)
 
@@ -114,6 +124,27 @@ def series_unknown_to_starter(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
                 cause = table.Cause(table.UNABLE_OWNER, hit.begin, after.at)
                 only = frozenset({target})
                 yield grant(cause, Harm.MARKER_LOST, 1, after.at, after.at, targets=only)
+
+
+def targets_that_count_as_removed(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """The next member in rank has dropped a target of one that stops, and the discoveries of all others fail.
+
+    The drill does not see the ranks. But such a target does not get its next owner at once.
+    """
+    starts = own(hit, timeline.during(hit.end, hit.end, "starting"))
+    back = starts[0].end if starts else hit.end
+    moved = {
+        answer.target
+        for answer in timeline.evidence.answers
+        if answer.member not in hit.members and 0 <= answer.at - hit.begin <= DETECTION_S
+    }
+    for dropped in timeline.during(hit.begin, hit.begin, "targets unlisted"):
+        for away in timeline.during(hit.begin, min(back, dropped.end), "discovery away"):
+            if dropped.members != hit.members:
+                first, last = max(hit.begin, away.begin), min(back, away.end + REDISCOVERY_S)
+                cause = table.Cause(table.OVERLAP, first, last)
+                slots, targets = items_in(last - first, INTERVAL_S), hit.targets - moved
+                yield grant(cause, Harm.SLOT_MISSED, slots, first, last, targets=targets)
 
 
 def overtaken_since(hit: Hit, begin: float) -> Iterator[Budget]:
