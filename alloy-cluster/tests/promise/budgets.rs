@@ -520,12 +520,12 @@ fn sent_from_backlogs(hit: &Hit, run: &Run) -> Vec<Item> {
         }
     }
     let adoptions = &run.adoptions[..run.adoptions.partition_point(|one| one.at <= until)];
-    // It also waits while its holder alone cannot reach the endpoint.
+    // It also waits while its holder alone cannot reach the endpoint, or is slow.
     let is_in_time = |step: &Step| {
         let has_waited = |Hit {
                               fault, processes, ..
                           }: &Hit| {
-            fault.kind == Kind::NoEndpoint
+            matches!(fault.kind, Kind::NoEndpoint | Kind::SlowSender)
                 && fault.at <= until
                 && processes.contains(&step.by)
                 && (fault.end()..=fault.end() + DETECTION_MS).contains(&step.at)

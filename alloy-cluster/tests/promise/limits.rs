@@ -18,7 +18,8 @@ const LIMITS: [(u64, Kind); 8] = [
 ];
 
 fn run_of(seed: u64) -> Run {
-    let list = Listed::parse_all(include_str!("schedules.txt"));
+    let mut list = Listed::parse_all(include_str!("schedules.txt"));
+    list.extend(Listed::parse_all(include_str!("long_faults.txt")));
     let listed = list.iter().find(|listed| listed.schedule.seed == seed);
     SUITE.simulate(&listed.unwrap().schedule)
 }
@@ -45,6 +46,21 @@ fn a_limit_needs_its_fault_and_hides_no_further_harm() {
             "{seed} hides repeats"
         );
     }
+}
+
+#[test]
+fn a_slow_holder_may_repeat_a_backlog_only_when_it_is_fast_again() {
+    let run = run_of(2_021_124);
+    let passes = |change: fn(&mut Run)| {
+        let mut run = run.clone();
+        change(&mut run);
+        SUITE.check(&run).violations.is_empty()
+    };
+    assert!(passes(|_| ()));
+    // Another member is slow.
+    assert!(!passes(|run| run.hits[6].processes.clear()));
+    // The holder is fast again long before it sends.
+    assert!(!passes(|run| run.hits[6].fault.lasts -= 5000));
 }
 
 #[test]
