@@ -1,5 +1,6 @@
 """The budgets for what a member keeps on its volume when it ends, or lacks when it starts. Each needs its facts in the evidence."""
 
+import dataclasses
 import itertools
 from collections.abc import Iterator
 
@@ -36,6 +37,21 @@ def restart_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
 
 
 def restart_delays(hit: Hit, timeline: Timeline) -> Iterator[Delay]:
+    yield from wait_for_lost_backlog(hit, timeline)
+    if hit.kind in FAILED:
+        yield from wait_for_first_report(hit, timeline)
+
+
+def wait_for_first_report(hit: Hit, timeline: Timeline) -> Iterator[Delay]:
+    """A member that starts sends nothing until each other one has reported its backlog, or is known to be down."""
+    noticed = hit.begin + DETECTION_S
+    for start in timeline.during(hit.begin, noticed, "starting"):
+        if start.members != hit.members:
+            first_scrapes = dataclasses.replace(start, end=noticed - INTERVAL_S)
+            yield Delay(timeline.scraped_by(first_scrapes), start.begin, noticed)
+
+
+def wait_for_lost_backlog(hit: Hit, timeline: Timeline) -> Iterator[Delay]:
     """The members that return do not know that a backlog is lost. They wait for 2 s plus twice the time that it covers."""
     outage = outage_of_lost_volume(hit, timeline)
     starts = [one for one in timeline.hits if one.kind == "starting" and one.begin > hit.begin]
