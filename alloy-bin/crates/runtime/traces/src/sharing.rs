@@ -79,6 +79,7 @@ metrics! {
 /// Takes spans and passes them to the owners of their traces. Cheap to clone.
 #[derive(Clone)]
 pub struct Shared {
+    ownership: Ownership,
     relay: Relay,
     here: Arc<Here>,
 }
@@ -123,6 +124,7 @@ impl Shared {
         });
         let recipient = Arc::downgrade(&here);
         Shared {
+            ownership: ownership.clone(),
             relay: ownership.relay(&id, recipient),
             here,
         }
@@ -190,10 +192,22 @@ impl Shared {
         self.here.placement.route(&self.relay)
     }
 
+    /// Returns the route for the traces that this member has. One that leaves also asks members that count as unable, if no
+    /// other stays: they count so for at least 10 s after their disk works again.
+    fn route_for_moving(&self) -> Route {
+        let route = self.route();
+        let is_leaving = self.ownership.leave_deadline().is_some();
+        // A member that leaves owns no key, unless nobody else can.
+        if is_leaving && route.owner(0).is_none() {
+            return self.relay.route();
+        }
+        route
+    }
+
     /// Offers the traces of other members once. Returns true if all are taken.
     async fn offer_moving(&self) -> bool {
         let mut are_taken = true;
-        let route = self.route();
+        let route = self.route_for_moving();
         let moving = self.here.owner.take_moving(&|id| route.owner(id.key()));
         for moving in moving {
             let member = route.name(moving.member);

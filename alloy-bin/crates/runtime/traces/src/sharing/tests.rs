@@ -254,3 +254,42 @@ async fn traces_leave_a_member_that_refuses_them_only_if_its_disk_is_the_reason(
     assert_eq!(one.traces().len() as u64, TRACES);
     stop.cancel();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_counts_as_unable_gets_traces_only_from_the_last_other_one_that_leaves() {
+    let stop = CancellationToken::new();
+    let one = Member::start("one", None, &stop).await;
+    let two = Member::start("two", Some(&one), &stop).await;
+    see_each_other(&[&one, &two]).await;
+    for member in [&one, &two] {
+        let (shared, stop) = (member.shared.clone(), stop.clone());
+        tokio::spawn(async move { shared.follow(&stop).await });
+    }
+    two.test_owner.2.store(true, Ordering::Relaxed);
+    two.ownership.set_storage_probe(|| false);
+    let sending = async {
+        while one.shared.consume(&spans(1)).await.is_err() {
+            tokio::time::sleep(TICK).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, sending).await.unwrap();
+    let load = |member: &Member| member.test_owner.0.lock().unwrap().load().0 as u64;
+
+    // A reload ends the component, too.
+    one.shared.hand_over().await;
+    assert_eq!((load(&one), load(&two)), (TRACES, 0));
+
+    let deadline = tokio::time::Instant::now() + PATIENCE;
+    one.ownership.begin_leaving(deadline);
+    assert!(one.ownership.hand_over(PATIENCE).await);
+    one.shared.close();
+    one.shared.hand_over().await;
+    let arriving = async {
+        while load(&two) < TRACES {
+            tokio::time::sleep(TICK).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, arriving).await.unwrap();
+    assert_eq!(load(&one), 0);
+    stop.cancel();
+}
