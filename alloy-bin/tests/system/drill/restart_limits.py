@@ -55,7 +55,7 @@ def wait_for_lost_backlog(hit: Hit, timeline: Timeline) -> Iterator[Delay]:
     """The members that return do not know that a backlog is lost. They wait for 2 s plus twice the time that it covers."""
     outage = outage_of_lost_volume(hit, timeline)
     starts = [one for one in timeline.hits if one.kind == "starting" and one.begin > hit.begin]
-    if outage and starts:
+    if outage and starts and do_all_stop(hit, timeline):
         covered_s = hit.begin - oldest_undelivered(hit, outage, timeline.evidence)
         wait_s = min(BACKLOG_WAIT_S, 2 + 2 * covered_s)
         yield Delay(hit.targets, hit.begin, starts[0].end + wait_s)
@@ -101,15 +101,17 @@ def unreported_backlog(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
 
 
 def backlog_on_lost_volume(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
-    """All members stop in an outage, so each keeps its backlog. This one loses its volume."""
+    """A member stops in an outage, nobody can take its backlog, and it loses its volume."""
     outage = outage_of_lost_volume(hit, timeline)
-    if not outage:
+    if not outage or not (do_all_stop(hit, timeline) or is_split_off_without_holder(hit, timeline)):
         return
+    # The member goes on scraping until it knows that nobody claims its targets.
+    gone = table.Cause(table.NO_COPY, min(end_of_process(hit, timeline), outage.end), hit.end)
+    first = outage.begin - INTERVAL_S - FLIGHT_S
+    scrapes = items_in(gone.begin - first, INTERVAL_S)
+    yield grant(gone, Harm.SCRAPE_LOST, scrapes, first, members=hit.members)
+    yield grant(gone, Harm.MARKER_LOST, 1, first, members=hit.members)
     cause, end = hit.cause(table.NO_COPY), hit.begin + FLIGHT_S
-    first = outage.begin - FLIGHT_S
-    scrapes = items_in(end - first + INTERVAL_S, INTERVAL_S)
-    yield grant(cause, Harm.SCRAPE_LOST, scrapes, first - INTERVAL_S, end, members=hit.members)
-    yield grant(cause, Harm.MARKER_LOST, 1, first - INTERVAL_S, end, members=hit.members)
     # The drill does not see which member has a trace or a total.
     pushed = outage.begin - DECISION_WAIT_S - LAST_S
     for harm in (Harm.SPAN_LOST, Harm.TRACE_INCOMPLETE):
@@ -120,12 +122,33 @@ def backlog_on_lost_volume(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
 
 
 def outage_of_lost_volume(hit: Hit, timeline: Timeline) -> Hit | None:
-    """Returns the outage in which a member has stopped and lost its volume, if all others have stopped within a second."""
-    running = timeline.present(hit.begin + 1) | timeline.members_in(hit.begin + 1, *FAILED)
-    losses = own(hit, timeline.during(hit.begin, hit.end, "volume lost"))
-    if hit.kind != "stopped" or running or not losses:
+    """Returns the outage in which a member has stopped, if it has then lost its volume."""
+    if hit.kind != "stopped" or not own(hit, timeline.during(hit.begin, hit.end, "volume lost")):
         return None
     return next(iter(timeline.during(hit.begin, hit.begin, "endpoint away")), None)
+
+
+def do_all_stop(hit: Hit, timeline: Timeline) -> bool:
+    """Says whether all other members stop within a second."""
+    return not timeline.present(hit.begin + 1) | timeline.members_in(hit.begin + 1, *FAILED)
+
+
+def is_split_off_without_holder(hit: Hit, timeline: Timeline) -> bool:
+    """Says whether a member is split off for its whole stop, before it has noticed that a possible holder of its copy is killed."""
+    (name,) = hit.members
+    return any(
+        split.end >= end_of_process(hit, timeline)
+        and not timeline.reached(name, hit.begin + 1)
+        and any(
+            kill.begin >= split.begin - DETECTION_S
+            for kill in timeline.during(split.begin, split.begin, "killed")
+        )
+        for split in timeline.during(hit.begin + 1, hit.begin + 1, "split")
+    )
+
+
+def end_of_process(stop: Hit, timeline: Timeline) -> float:
+    return own(stop, timeline.during(stop.begin, stop.begin + FLIGHT_S, "leaving"))[-1].end
 
 
 def series_unknown_to_starter(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
