@@ -148,7 +148,7 @@ impl Shared {
                 self.report_failures(before, &route);
             }
             if Instant::now() < until {
-                self.offer_moving().await;
+                self.offer_moving(&route).await;
             }
         }
     }
@@ -183,8 +183,14 @@ impl Shared {
     /// traces to the next one. What nobody takes in that time stays here.
     pub async fn hand_over(&self) {
         let deadline = Instant::now() + MOVING_TIME / 2;
-        while !self.offer_moving().await && Instant::now() < deadline {
+        while !self.offer_moving(&self.route()).await && Instant::now() < deadline {
             tokio::time::sleep(TICK).await;
+        }
+        // A member that leaves owns no key, unless all others count as unable. They do for at least 10 s after their disks
+        // work again, so they get one offer. Further ones would only delay the stop if the disks are still full.
+        let is_leaving = self.ownership.leave_deadline().is_some();
+        if is_leaving && self.route().owner(0).is_none() {
+            self.offer_moving(&self.relay.route()).await;
         }
     }
 
@@ -192,22 +198,9 @@ impl Shared {
         self.here.placement.route(&self.relay)
     }
 
-    /// Returns the route for the traces that this member has. One that leaves also asks members that count as unable, if no
-    /// other stays: they count so for at least 10 s after their disk works again.
-    fn route_for_moving(&self) -> Route {
-        let route = self.route();
-        let is_leaving = self.ownership.leave_deadline().is_some();
-        // A member that leaves owns no key, unless nobody else can.
-        if is_leaving && route.owner(0).is_none() {
-            return self.relay.route();
-        }
-        route
-    }
-
     /// Offers the traces of other members once. Returns true if all are taken.
-    async fn offer_moving(&self) -> bool {
+    async fn offer_moving(&self, route: &Route) -> bool {
         let mut are_taken = true;
-        let route = self.route_for_moving();
         let moving = self.here.owner.take_moving(&|id| route.owner(id.key()));
         for moving in moving {
             let member = route.name(moving.member);

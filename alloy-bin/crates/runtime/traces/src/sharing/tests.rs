@@ -230,27 +230,12 @@ async fn a_message_that_is_sent_again_because_one_owner_had_no_room_doubles_no_s
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn traces_leave_a_member_that_refuses_them_only_if_its_disk_is_the_reason() {
     let stop = CancellationToken::new();
-    let one = Member::start("one", None, &stop).await;
-    let two = Member::start("two", Some(&one), &stop).await;
-    see_each_other(&[&one, &two]).await;
-    for member in [&one, &two] {
-        let (shared, stop) = (member.shared.clone(), stop.clone());
-        tokio::spawn(async move { shared.follow(&stop).await });
-    }
-    two.test_owner.2.store(true, Ordering::Relaxed);
-    let is_taken_within = async |time| {
-        let sending = async {
-            while one.shared.consume(&spans(1)).await.is_err() {
-                tokio::time::sleep(TICK).await;
-            }
-        };
-        tokio::time::timeout(time, sending).await.is_ok()
-    };
+    let (one, two) = pair_whose_second_refuses(&stop).await;
     // Work moves after refusals of 3 s.
-    assert!(!is_taken_within(Duration::from_secs(6)).await);
+    assert!(!are_spans_taken_within(&one, Duration::from_secs(6)).await);
 
     two.ownership.set_storage_probe(|| false);
-    assert!(is_taken_within(PATIENCE).await);
+    assert!(are_spans_taken_within(&one, PATIENCE).await);
     assert_eq!(one.traces().len() as u64, TRACES);
     stop.cancel();
 }
@@ -258,21 +243,9 @@ async fn traces_leave_a_member_that_refuses_them_only_if_its_disk_is_the_reason(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_counts_as_unable_gets_traces_only_from_the_last_other_one_that_leaves() {
     let stop = CancellationToken::new();
-    let one = Member::start("one", None, &stop).await;
-    let two = Member::start("two", Some(&one), &stop).await;
-    see_each_other(&[&one, &two]).await;
-    for member in [&one, &two] {
-        let (shared, stop) = (member.shared.clone(), stop.clone());
-        tokio::spawn(async move { shared.follow(&stop).await });
-    }
-    two.test_owner.2.store(true, Ordering::Relaxed);
+    let (one, two) = pair_whose_second_refuses(&stop).await;
     two.ownership.set_storage_probe(|| false);
-    let sending = async {
-        while one.shared.consume(&spans(1)).await.is_err() {
-            tokio::time::sleep(TICK).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, sending).await.unwrap();
+    assert!(are_spans_taken_within(&one, PATIENCE).await);
     let load = |member: &Member| member.test_owner.0.lock().unwrap().load().0 as u64;
 
     // A reload ends the component, too.
@@ -284,12 +257,29 @@ async fn a_member_that_counts_as_unable_gets_traces_only_from_the_last_other_one
     assert!(one.ownership.hand_over(PATIENCE).await);
     one.shared.close();
     one.shared.hand_over().await;
-    let arriving = async {
-        while load(&two) < TRACES {
+    assert_eq!((load(&one), load(&two)), (0, TRACES));
+    stop.cancel();
+}
+
+/// Starts two members that follow the changes of their cluster. The second one refuses all spans.
+async fn pair_whose_second_refuses(stop: &CancellationToken) -> (Member, Member) {
+    let one = Member::start("one", None, stop).await;
+    let two = Member::start("two", Some(&one), stop).await;
+    see_each_other(&[&one, &two]).await;
+    for member in [&one, &two] {
+        let (shared, stop) = (member.shared.clone(), stop.clone());
+        tokio::spawn(async move { shared.follow(&stop).await });
+    }
+    two.test_owner.2.store(true, Ordering::Relaxed);
+    (one, two)
+}
+
+/// Offers spans to a member again and again. Returns true if it takes them in this time.
+async fn are_spans_taken_within(member: &Member, time: Duration) -> bool {
+    let sending = async {
+        while member.shared.consume(&spans(1)).await.is_err() {
             tokio::time::sleep(TICK).await;
         }
     };
-    tokio::time::timeout(PATIENCE, arriving).await.unwrap();
-    assert_eq!(load(&one), 0);
-    stop.cancel();
+    tokio::time::timeout(time, sending).await.is_ok()
 }
