@@ -109,6 +109,11 @@ impl Member {
         }
     }
 
+    /// Returns the number of traces that this member has.
+    fn load(&self) -> u64 {
+        self.test_owner.0.lock().unwrap().load().0 as u64
+    }
+
     /// Returns the number of spans that this member has of each trace.
     fn traces(&self) -> Vec<(TraceId, u64)> {
         let mut sampler = self.test_owner.0.lock().unwrap();
@@ -171,19 +176,18 @@ async fn a_trace_is_whole_in_one_member_although_another_leaves() {
             .await
             .unwrap();
     }
-    let load = |member: &Member| member.test_owner.0.lock().unwrap().load().0 as u64;
     assert_eq!(
-        load(&one) + load(&two) + load(&three),
+        one.load() + two.load() + three.load(),
         TRACES,
         "no trace is in two places"
     );
-    assert!([&one, &two, &three].iter().all(|member| load(member) > 5));
+    assert!([&one, &two, &three].iter().all(|member| member.load() > 5));
 
     // A member that stops hands its traces over, as components do.
     assert!(three.ownership.hand_over(PATIENCE).await);
     three.shared.close();
     three.shared.hand_over().await;
-    assert_eq!(load(&three), 0);
+    assert_eq!(three.load(), 0);
     // The others may still send to it, and have to find the new owner.
     one.shared.consume(&spans(SPANS)).await.unwrap();
     let following = [&one, &two].map(|member| member.shared.clone());
@@ -230,7 +234,7 @@ async fn a_message_that_is_sent_again_because_one_owner_had_no_room_doubles_no_s
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn traces_leave_a_member_that_refuses_them_only_if_its_disk_is_the_reason() {
     let stop = CancellationToken::new();
-    let (one, two) = pair_whose_second_refuses(&stop).await;
+    let (one, two, _following) = pair_whose_second_refuses(&stop).await;
     // Work moves after refusals of 3 s.
     assert!(!are_spans_taken_within(&one, Duration::from_secs(6)).await);
 
@@ -243,35 +247,42 @@ async fn traces_leave_a_member_that_refuses_them_only_if_its_disk_is_the_reason(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_counts_as_unable_gets_traces_only_from_the_last_other_one_that_leaves() {
     let stop = CancellationToken::new();
-    let (one, two) = pair_whose_second_refuses(&stop).await;
+    let (one, two, following) = pair_whose_second_refuses(&stop).await;
     two.ownership.set_storage_probe(|| false);
     assert!(are_spans_taken_within(&one, PATIENCE).await);
-    let load = |member: &Member| member.test_owner.0.lock().unwrap().load().0 as u64;
 
     // A reload ends the component, too.
     one.shared.hand_over().await;
-    assert_eq!((load(&one), load(&two)), (TRACES, 0));
+    assert_eq!((one.load(), two.load()), (TRACES, 0));
 
-    let deadline = tokio::time::Instant::now() + PATIENCE;
-    one.ownership.begin_leaving(deadline);
-    assert!(one.ownership.hand_over(PATIENCE).await);
-    one.shared.close();
+    begin_to_leave(&one, following).await;
     one.shared.hand_over().await;
-    assert_eq!((load(&one), load(&two)), (0, TRACES));
+    assert_eq!((one.load(), two.load()), (0, TRACES));
     stop.cancel();
 }
 
+/// Does all that a member does before it hands over its traces. The members stop following their cluster, because one that
+/// has not heard of the change yet would offer the traces back, and they would be in neither member during that offer.
+async fn begin_to_leave(member: &Member, mut following: JoinSet<()>) {
+    let deadline = tokio::time::Instant::now() + PATIENCE;
+    member.ownership.begin_leaving(deadline);
+    assert!(member.ownership.hand_over(PATIENCE).await);
+    following.shutdown().await;
+    member.shared.close();
+}
+
 /// Starts two members that follow the changes of their cluster. The second one refuses all spans.
-async fn pair_whose_second_refuses(stop: &CancellationToken) -> (Member, Member) {
+async fn pair_whose_second_refuses(stop: &CancellationToken) -> (Member, Member, JoinSet<()>) {
     let one = Member::start("one", None, stop).await;
     let two = Member::start("two", Some(&one), stop).await;
     see_each_other(&[&one, &two]).await;
+    let mut following = JoinSet::new();
     for member in [&one, &two] {
         let (shared, stop) = (member.shared.clone(), stop.clone());
-        tokio::spawn(async move { shared.follow(&stop).await });
+        following.spawn(async move { shared.follow(&stop).await });
     }
     two.test_owner.2.store(true, Ordering::Relaxed);
-    (one, two)
+    (one, two, following)
 }
 
 /// Offers spans to a member again and again. Returns true if it takes them in this time.
