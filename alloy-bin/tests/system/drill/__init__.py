@@ -13,7 +13,8 @@
 | `reported.py` | where the losses that members report differ from the real ones |
 | `hits.py` | the members and targets that each fault has touched |
 | `limits.py`, `table.py` | the tables of times and budgets, which the simulations have, too |
-| `budgets.py`, `partition_limits.py`, `restart_limits.py` | what each fault may cost |
+| `budgets.py`, `partition_limits.py`, `restart_limits.py`, `discovery_limits.py` | what each fault may cost |
+| `restart_delays.py` | how long a member that starts may wait for the others |
 | `checker.py` | which budget pays for each difference, and the age of each target's newest sample |
 | `injection.py` | the test of the checker |
 | `verdict.py` | the report of a run |

@@ -9,11 +9,13 @@ from collections.abc import Iterable, Iterator
 from . import differences, reported
 from .budgets import Budget, budgets, delays, repeated_pushes
 from .differences import Difference, Harm
+from .discovery_limits import discovery_limits
 from .evidence import INTERVAL_S, TARGETS, Arrival, Evidence
 from .hits import Timeline
 from .limits import DELAY_S
 from .partition_limits import partition_limits
-from .restart_limits import restart_delays, restart_limits
+from .restart_delays import restart_delays
+from .restart_limits import restart_limits
 
 OF_ENDPOINT = ("endpoint away", "answers lost")
 
@@ -46,6 +48,7 @@ class Checker:
             self.causes |= dict.fromkeys(budgets(hit, timeline), cause)
             self.causes |= dict.fromkeys(partition_limits(hit, timeline), cause)
             self.causes |= dict.fromkeys(restart_limits(hit, timeline), cause)
+            self.causes |= dict.fromkeys(discovery_limits(hit, timeline), cause)
         self.budgets: dict[Harm, list[Budget]] = collections.defaultdict(list)
         for budget in sorted(self.causes, key=lambda budget: budget.end):
             self.budgets[budget.harm].append(budget)

@@ -1,22 +1,17 @@
 """The budgets for what a member keeps on its volume when it ends, or lacks when it starts. Each needs its facts in the evidence."""
 
-import dataclasses
-import itertools
 from collections.abc import Iterator
 
 from . import table
 from .budgets import (
-    REDISCOVERY_S,
     SPAN_S,
     TRACES,
     Budget,
-    Delay,
     grant,
     items_in,
-    oldest_undelivered,
 )
 from .differences import Harm
-from .evidence import BACKLOG_WAIT_S, DECISION_WAIT_S, DELTA_S, INTERVAL_S, TRACE_S
+from .evidence import DECISION_WAIT_S, DELTA_S, INTERVAL_S, TRACE_S
 from .hits import FAILED, Hit, Timeline
 from .limits import DETECTION_S, FLIGHT_S, LAST_S
 
@@ -31,34 +26,6 @@ def restart_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         yield from backlog_of_last_starter(hit, timeline)
         yield from unreported_backlog(hit, timeline)
         yield from backlog_on_lost_volume(hit, timeline)
-        yield from targets_that_count_as_removed(hit, timeline)
-    if hit.kind == "targets unlisted":
-        yield from series_unknown_to_starter(hit, timeline)
-
-
-def restart_delays(hit: Hit, timeline: Timeline) -> Iterator[Delay]:
-    yield from wait_for_lost_backlog(hit, timeline)
-    if hit.kind in FAILED:
-        yield from wait_for_first_report(hit, timeline)
-
-
-def wait_for_first_report(hit: Hit, timeline: Timeline) -> Iterator[Delay]:
-    """A member that starts sends nothing until each other one has reported its backlog, or is known to be down."""
-    noticed = hit.begin + DETECTION_S
-    for start in timeline.during(hit.begin, noticed, "starting"):
-        if start.members != hit.members:
-            first_scrapes = dataclasses.replace(start, end=noticed - INTERVAL_S)
-            yield Delay(timeline.scraped_by(first_scrapes), start.begin, noticed)
-
-
-def wait_for_lost_backlog(hit: Hit, timeline: Timeline) -> Iterator[Delay]:
-    """The members that return do not know that a backlog is lost. They wait for 2 s plus twice the time that it covers."""
-    outage = outage_of_lost_volume(hit, timeline)
-    starts = [one for one in timeline.hits if one.kind == "starting" and one.begin > hit.begin]
-    if outage and starts and do_all_stop(hit, timeline):
-        covered_s = hit.begin - oldest_undelivered(hit, outage, timeline.evidence)
-        wait_s = min(BACKLOG_WAIT_S, 2 + 2 * covered_s)
-        yield Delay(hit.targets, hit.begin, starts[0].end + wait_s)
 
 
 def traces_of_earlier_kills(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
@@ -149,41 +116,6 @@ def is_split_off_without_holder(hit: Hit, timeline: Timeline) -> bool:
 
 def end_of_process(stop: Hit, timeline: Timeline) -> float:
     return own(stop, timeline.during(stop.begin, stop.begin + FLIGHT_S, "leaving"))[-1].end
-
-
-def series_unknown_to_starter(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
-    """An owner copies a target's series only after a scrape. So a member that starts after the last one takes over without them."""
-    for target in hit.targets:
-        for last, after in itertools.pairwise(timeline.evidence.answers_of(target)):
-            if last.member not in hit.members or after.member in hit.members:
-                continue
-            starts = timeline.during(last.at, after.at, "starting")
-            has_started = any(after.member in start.members for start in starts)
-            if has_started and hit.overlaps(last.at + INTERVAL_S, last.at + INTERVAL_S):
-                cause = table.Cause(table.UNABLE_OWNER, hit.begin, after.at)
-                only = frozenset({target})
-                yield grant(cause, Harm.MARKER_LOST, 1, after.at, after.at, targets=only)
-
-
-def targets_that_count_as_removed(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
-    """The next member in rank has dropped a target of one that stops, and the discoveries of all others fail.
-
-    The drill does not see the ranks. But such a target does not get its next owner at once.
-    """
-    starts = own(hit, timeline.during(hit.end, hit.end, "starting"))
-    back = starts[0].end if starts else hit.end
-    moved = {
-        answer.target
-        for answer in timeline.evidence.answers
-        if answer.member not in hit.members and 0 <= answer.at - hit.begin <= DETECTION_S
-    }
-    for dropped in timeline.during(hit.begin, hit.begin, "targets unlisted"):
-        for away in timeline.during(hit.begin, min(back, dropped.end), "discovery away"):
-            if dropped.members != hit.members:
-                first, last = max(hit.begin, away.begin), min(back, away.end + REDISCOVERY_S)
-                cause = table.Cause(table.OVERLAP, first, last)
-                slots, targets = items_in(last - first, INTERVAL_S), hit.targets - moved
-                yield grant(cause, Harm.SLOT_MISSED, slots, first, last, targets=targets)
 
 
 def overtaken_since(hit: Hit, begin: float) -> Iterator[Budget]:

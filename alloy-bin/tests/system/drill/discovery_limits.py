@@ -1,0 +1,59 @@
+"""The budgets for targets that some members list and others do not. Each needs its facts in the evidence."""
+
+import itertools
+from collections.abc import Iterator
+
+from . import table
+from .budgets import (
+    REDISCOVERY_S,
+    Budget,
+    grant,
+    items_in,
+)
+from .differences import Harm
+from .evidence import INTERVAL_S
+from .hits import Hit, Timeline
+from .limits import DETECTION_S
+from .restart_limits import own
+
+
+def discovery_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    if hit.kind == "stopped":
+        yield from targets_that_count_as_removed(hit, timeline)
+    if hit.kind == "targets unlisted":
+        yield from series_unknown_to_starter(hit, timeline)
+
+
+def series_unknown_to_starter(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """An owner copies a target's series only after a scrape. So a member that starts after the last one takes over without them."""
+    for target in hit.targets:
+        for last, after in itertools.pairwise(timeline.evidence.answers_of(target)):
+            if last.member not in hit.members or after.member in hit.members:
+                continue
+            starts = timeline.during(last.at, after.at, "starting")
+            has_started = any(after.member in start.members for start in starts)
+            if has_started and hit.overlaps(last.at + INTERVAL_S, last.at + INTERVAL_S):
+                cause = table.Cause(table.UNABLE_OWNER, hit.begin, after.at)
+                only = frozenset({target})
+                yield grant(cause, Harm.MARKER_LOST, 1, after.at, after.at, targets=only)
+
+
+def targets_that_count_as_removed(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """The next member in rank has dropped a target of one that stops, and the discoveries of all others fail.
+
+    The drill does not see the ranks. But such a target does not get its next owner at once.
+    """
+    starts = own(hit, timeline.during(hit.end, hit.end, "starting"))
+    back = starts[0].end if starts else hit.end
+    moved = {
+        answer.target
+        for answer in timeline.evidence.answers
+        if answer.member not in hit.members and 0 <= answer.at - hit.begin <= DETECTION_S
+    }
+    for dropped in timeline.during(hit.begin, hit.begin, "targets unlisted"):
+        for away in timeline.during(hit.begin, min(back, dropped.end), "discovery away"):
+            if dropped.members != hit.members:
+                first, last = max(hit.begin, away.begin), min(back, away.end + REDISCOVERY_S)
+                cause = table.Cause(table.OVERLAP, first, last)
+                slots, targets = items_in(last - first, INTERVAL_S), hit.targets - moved
+                yield grant(cause, Harm.SLOT_MISSED, slots, first, last, targets=targets)
