@@ -14,7 +14,7 @@ const TRACES: u64 = 60;
 const SPANS: u64 = 4;
 
 /// Keeps traces under decision until the test asks for them. It has no room while the test holds the second lock, and it
-/// refuses all spans while the flag is set.
+/// refuses all spans and traces while the flag is set.
 struct TestOwner(Mutex<TailSampler>, tokio::sync::RwLock<()>, AtomicBool);
 
 #[async_trait]
@@ -40,6 +40,10 @@ impl Owner for TestOwner {
     }
 
     async fn adopt(&self, content: Bytes) -> Result<(), String> {
+        let _room = self.1.read().await;
+        if self.2.load(Ordering::Relaxed) {
+            return Err("its disk fails".to_owned());
+        }
         self.0
             .lock()
             .unwrap()
@@ -256,7 +260,21 @@ async fn a_member_that_counts_as_unable_gets_traces_only_from_the_last_other_one
     assert_eq!((one.load(), two.load()), (TRACES, 0));
 
     begin_to_leave(&one, following).await;
+    // The traces stay if the disk is still full, or if it hangs.
     one.shared.hand_over().await;
+    assert_eq!((one.load(), two.load()), (TRACES, 0));
+    let hanging = two.test_owner.1.write().await;
+    let handing_over = tokio::time::timeout(PATIENCE, one.shared.hand_over());
+    handing_over.await.expect("the stop goes on");
+    assert_eq!((one.load(), two.load()), (TRACES, 0));
+    drop(hanging);
+
+    two.test_owner.2.store(false, Ordering::Relaxed);
+    // The answer can be too late on a slow machine.
+    let deadline = Instant::now() + PATIENCE;
+    while one.load() > 0 && Instant::now() < deadline {
+        one.shared.hand_over().await;
+    }
     assert_eq!((one.load(), two.load()), (0, TRACES));
     stop.cancel();
 }
