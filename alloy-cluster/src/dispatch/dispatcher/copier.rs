@@ -231,6 +231,7 @@ impl Copier {
         if !self.is_stream_fit(context, need) {
             self.cancel(context);
         }
+        self.forget_outdated_refusals(context);
         if self.stream.is_none() && need != Need::None && !log.is_empty() {
             self.begin(context, need);
         }
@@ -311,6 +312,13 @@ impl Copier {
             self.made.retain(|made| made.id != stream.id());
             self.is_changed = true;
         }
+    }
+
+    /// Forgets the refusals of members that have withdrawn. One that takes part again has opened its logs anew.
+    fn forget_outdated_refusals(&mut self, context: &Context) {
+        let backlogs = &context.backlogs;
+        self.refusals
+            .retain(|name, _| !backlogs.has_withdrawn(name));
     }
 
     fn is_stream_fit(&mut self, context: &Context, need: Need) -> bool {
@@ -401,23 +409,26 @@ mod tests {
         let view = Arc::new(View::new(1, members.into()).with_versions(|_| u8::MAX));
         names.map(|name| {
             let mut context = Context::new(now, name.into(), DeliveryOptions::default(), 0);
-            let sender_state = SenderState {
-                stamp_ms: 0,
-                read_at: now,
-                is_able: true,
-                has_given_up: false,
-                is_only_probing: false,
-                successes: 0,
-                is_superseded: false,
-                logs: Vec::new(),
-                pace: None,
-            };
             context.view = view.clone();
             context.backlogs.set_view(now, view.clone());
             context.backlogs.set_own(now, Backlog::default());
-            context.backlogs.set_sender_state(now, sender_state);
+            context.backlogs.set_sender_state(now, able(now));
             context
         })
+    }
+
+    fn able(now: Instant) -> SenderState {
+        SenderState {
+            stamp_ms: 0,
+            read_at: now,
+            is_able: true,
+            has_given_up: false,
+            is_only_probing: false,
+            successes: 0,
+            is_superseded: false,
+            logs: Vec::new(),
+            pace: None,
+        }
     }
 
     /// Returns the messages that are due for one member, and drops the others.
@@ -478,6 +489,33 @@ mod tests {
         b.backlogs.withdraw(b.now);
         pass(&mut b, &mut a);
         assert!(!copier.is_stream_fit(&a, Need::Backup));
+    }
+
+    #[test]
+    fn a_refusal_counts_until_the_member_has_withdrawn() {
+        let [mut a, mut b, _] = meeting();
+        pass(&mut a, &mut b);
+        pass(&mut b, &mut a);
+        let mut copier = Copier::default();
+        copier.begin(&mut a, Need::Backup);
+        let id = copier.stream.as_ref().unwrap().id();
+        copier.handle_refused(&mut a, id, "it hands over its own backlog");
+        let mut is_asked_after_report = |b: &mut Context| {
+            a.now += Duration::from_secs(1);
+            b.now = a.now;
+            pass(&mut a, b);
+            b.backlogs.report_to_all(b.now);
+            pass(b, &mut a);
+            copier.forget_outdated_refusals(&a);
+            copier.begin(&mut a, Need::Backup);
+            copier.stream.is_some()
+        };
+        assert!(!is_asked_after_report(&mut b));
+
+        b.backlogs.withdraw(b.now);
+        assert!(!is_asked_after_report(&mut b));
+        b.backlogs.set_sender_state(b.now, able(b.now));
+        assert!(is_asked_after_report(&mut b));
     }
 
     #[test]

@@ -40,6 +40,13 @@ impl Backlogs {
         })
     }
 
+    /// Returns true if the member is in the view, and has reported that it takes no part in copies.
+    pub(crate) fn has_withdrawn(&self, name: &NodeName) -> bool {
+        self.others.get(name).is_some_and(|other| {
+            matches!(other.presence, Presence::Present { .. }) && other.sender_state.is_none()
+        })
+    }
+
     /// Returns the sender states of the present members that answer, or have just reported. The others may be outdated.
     pub(crate) fn heard(&self, now: Instant) -> impl Iterator<Item = &SenderState> {
         self.present()
