@@ -1,11 +1,11 @@
 //! Keeps a saved [`Hint`] current while members come and go.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::membership::{Hint, Membership, Phase};
+use crate::membership::{Hint, Membership, NodeName, Phase, View};
 use crate::timeouts::{ABSENCE_TIMEOUT, SAVE_INTERVAL};
 
 /// The wait after a failed save: the disk may be full or read-only for a while.
@@ -26,52 +26,158 @@ impl Hint {
     {
         let mut saved = self;
         let mut view = membership.view();
-        let mut is_delayed = false;
-        let mut leavers = BTreeSet::new();
+        let mut departures = Departures::default();
         while view
             .member(membership.me())
             .is_some_and(|me| me.phase != Phase::Leaving)
         {
-            leavers.retain(|name| {
-                view.member(name).is_none()
-                    && saved.members().iter().any(|(known, _)| known == name)
-            });
-            let leaving = view
-                .members()
-                .iter()
-                .filter(|member| member.phase == Phase::Leaving);
-            leavers.extend(leaving.map(|member| member.node.name.clone()));
-            let hint = Hint::of(&view, membership.me());
-            let has_only_left = hint != saved
-                && hint
-                    .members()
-                    .iter()
-                    .all(|member| saved.members().contains(member));
-            if has_only_left && !std::mem::replace(&mut is_delayed, true) {
-                let may_be_cut_off =
-                    hint.members().is_empty() && leavers.len() < saved.members().len();
-                let delay = if may_be_cut_off {
-                    ABSENCE_TIMEOUT
-                } else {
-                    DEPARTURE_DELAY
-                };
-                // A member that joins meanwhile is saved at once.
-                if let Ok(changed) = timeout(delay, membership.changed(view.epoch())).await {
-                    (view, is_delayed) = (changed, false);
-                }
-                continue;
-            }
-            is_delayed = false;
+            let hint = departures.next_hint(Instant::now(), &saved, &view, membership.me());
             if hint != saved {
-                if !save(hint.clone()).await {
+                if save(hint.clone()).await {
+                    saved = hint;
+                    sleep(SAVE_INTERVAL).await;
+                } else {
                     sleep(FAILED_WAIT).await;
-                    view = membership.view();
-                    continue;
                 }
-                saved = hint;
-                sleep(SAVE_INTERVAL).await;
+            } else if let Some(deadline) = departures.deadline() {
+                _ = timeout_at(deadline, membership.changed(view.epoch())).await;
+            } else {
+                membership.changed(view.epoch()).await;
             }
-            view = membership.changed(view.epoch()).await;
+            view = membership.view();
         }
+    }
+}
+
+/// The members that are in the saved hint, but not in the view.
+#[derive(Default)]
+struct Departures {
+    /// The time at which each is removed. Other changes of the view do not postpone it, because they may never end.
+    removals: BTreeMap<NodeName, Instant>,
+    /// The members that have said goodbye.
+    leavers: BTreeSet<NodeName>,
+    /// The time since which this node is alone, although not all others have said goodbye.
+    cut_off_since: Option<Instant>,
+}
+
+impl Departures {
+    /// Returns the hint that has to be saved now.
+    fn next_hint(&mut self, now: Instant, saved: &Hint, view: &View, me: &NodeName) -> Hint {
+        let names = saved.members.iter().map(|(name, _)| name);
+        let is_missing = |name: &&NodeName| *name == me || view.member(name).is_none();
+        let missing: BTreeSet<_> = names.filter(is_missing).collect();
+        self.leavers.retain(|name| missing.contains(name));
+        let members = view.members().iter();
+        let leaving = members.filter(|member| member.phase == Phase::Leaving);
+        self.leavers
+            .extend(leaving.map(|member| member.node.name.clone()));
+
+        let present = Hint::of(view, me);
+        let may_be_cut_off = present.members.is_empty() && self.leavers.len() < missing.len();
+        if may_be_cut_off {
+            self.cut_off_since.get_or_insert(now);
+        } else if let Some(since) = self.cut_off_since.take() {
+            // A node that is cut off cannot tell who is gone, so that time does not count.
+            self.removals.values_mut().for_each(|at| *at += now - since);
+        }
+        self.removals.retain(|name, _| missing.contains(name));
+        for name in missing {
+            let removal = self.removals.entry(name.clone());
+            removal.or_insert(now + DEPARTURE_DELAY);
+        }
+
+        // A member that joins is saved at once.
+        let known: BTreeSet<_> = saved.members.iter().collect();
+        if !present.members.iter().all(|member| known.contains(member)) {
+            return present;
+        }
+        if self
+            .cut_off_since
+            .is_some_and(|since| now >= since + ABSENCE_TIMEOUT)
+        {
+            return present;
+        }
+        let mut hint = saved.clone();
+        let is_kept = |name: &NodeName| self.removals.get(name).is_none_or(|at| now < *at);
+        hint.members
+            .retain(|(name, _)| may_be_cut_off || is_kept(name));
+        hint
+    }
+
+    /// Returns the time of the next removal.
+    fn deadline(&self) -> Option<Instant> {
+        let cut_off = self.cut_off_since.map(|since| since + ABSENCE_TIMEOUT);
+        cut_off.or_else(|| self.removals.values().min().copied())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::membership::{Member, Node};
+
+    /// Returns the view of "m" with the members of these letters. One with a capital letter is leaving.
+    fn view(others: &str) -> View {
+        let member = |letter: char| {
+            let name = letter.to_ascii_lowercase().to_string();
+            let mut member = Member::new(Node::new(name.as_str(), ([10, 0, 0, 1], 1).into()));
+            if letter.is_uppercase() {
+                member.phase = Phase::Leaving;
+            }
+            member
+        };
+        View::new(1, others.chars().chain(['m']).map(member).collect())
+    }
+
+    /// Begins with a hint of "abc". Each step has a second, the other members then, and those that have to be in the hint.
+    fn check(steps: &[(u64, &str, &str)]) {
+        let (start, me) = (Instant::now(), NodeName::from("m"));
+        let mut saved = Hint::of(&view("abc"), &me);
+        let mut departures = Departures::default();
+        for (second, others, expected) in steps {
+            let now = start + Duration::from_secs(*second);
+            saved = departures.next_hint(now, &saved, &view(others), &me);
+            assert_eq!(saved, Hint::of(&view(expected), &me), "at {second} s");
+            // The caller asks again after each save, and then sleeps until the deadline.
+            assert_eq!(departures.next_hint(now, &saved, &view(others), &me), saved);
+            assert!(departures.deadline().is_none_or(|at| at > now));
+        }
+    }
+
+    #[test]
+    fn a_member_is_removed_10_s_after_it_has_gone_although_another_one_flaps() {
+        check(&[
+            (0, "ab", "abc"),
+            (4, "a", "abc"),
+            (8, "ab", "abc"),
+            (9, "a", "abc"),
+            (10, "a", "ab"),
+            (18, "a", "ab"),
+            (19, "a", "a"),
+        ]);
+    }
+
+    #[test]
+    fn a_node_that_is_alone_keeps_its_hint_for_a_minute_unless_the_others_have_said_goodbye() {
+        check(&[(0, "", "abc"), (59, "", "abc"), (60, "", "")]);
+        check(&[(0, "ABC", "abc"), (1, "", "abc"), (11, "", "")]);
+        check(&[(0, "ABc", "abc"), (1, "", "abc"), (60, "", "abc")]);
+    }
+
+    #[test]
+    fn the_time_in_which_a_node_is_cut_off_does_not_count_as_absence_of_the_others() {
+        check(&[
+            (0, "ab", "abc"),
+            (4, "", "abc"),
+            (30, "a", "abc"),
+            (35, "a", "abc"),
+            (36, "a", "ab"),
+            (39, "ab", "ab"),
+        ]);
+    }
+
+    #[test]
+    fn a_member_that_joins_is_saved_at_once() {
+        check(&[(0, "ab", "abc"), (1, "abd", "abd")]);
     }
 }
