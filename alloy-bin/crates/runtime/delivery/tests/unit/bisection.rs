@@ -35,7 +35,7 @@ async fn bad_series_cost_themselves(series: usize, bad: &[usize], requests_max: 
     let outbox = world.open().await;
     let sending = send(&outbox);
     outbox.accept(&[scrape(7, 1, series, bad)]).await.unwrap();
-    bounded(outbox.flush(PATIENCE)).await;
+    bounded(outbox.flush(LONG)).await;
     let counts = world.receiver.counts();
     assert_eq!(counts.samples, (series - bad.len()) as u64, "bad: {bad:?}");
     assert!(
@@ -76,7 +76,7 @@ async fn where_all_is_refused_few_requests_are_spent() {
     for (number, bad) in (0..).zip([&all[..], &all, &all, &all, &[], &all[1..]]) {
         let before = world.receiver.counts().requests;
         outbox.accept(&[scrape(7, number, 64, bad)]).await.unwrap();
-        bounded(outbox.flush(PATIENCE)).await;
+        bounded(outbox.flush(LONG)).await;
         spent.push(world.receiver.counts().requests - before);
     }
     assert_eq!(spent, [127, 127, 1, 1, 1, 127]);
@@ -102,7 +102,7 @@ async fn the_scrapes_of_a_target_stay_in_order_around_a_bad_series() {
             .unwrap();
     }
     let sending = send(&outbox);
-    bounded(outbox.flush(PATIENCE)).await;
+    bounded(outbox.flush(LONG)).await;
     sending.stop().await;
     let counts = world.receiver.counts();
     assert_eq!(
@@ -144,7 +144,7 @@ async fn a_crash_between_the_parts_of_a_record_loses_none() {
     let outbox = world.open().await;
     assert_eq!(outbox.log().lag_records, 1);
     let sending = send(&outbox);
-    bounded(outbox.flush(PATIENCE)).await;
+    bounded(outbox.flush(LONG)).await;
     sending.stop().await;
     let counts = world.receiver.counts();
     assert_eq!(

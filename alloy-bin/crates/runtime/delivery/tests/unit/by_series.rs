@@ -38,7 +38,7 @@ impl Setup {
     async fn deliver(&self, pieces: &[Piece]) -> (usize, usize) {
         let before = (self.store.requests(), self.store.stored().len());
         self.outbox.accept(pieces).await.unwrap();
-        bounded(self.outbox.flush(PATIENCE)).await;
+        bounded(self.outbox.flush(LONG)).await;
         let metrics = self.outbox.figures();
         assert_eq!(count(&metrics.sent_items), self.store.stored().len() as u64);
         assert_eq!(

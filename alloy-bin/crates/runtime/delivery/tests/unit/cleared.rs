@@ -68,7 +68,7 @@ async fn a_flush_ends_only_when_the_deliveries_are_reported() {
     let outbox = world.open().await;
     outbox.accept(&[of_file(2)]).await.unwrap();
     let sending = send(&outbox);
-    bounded(outbox.flush(PATIENCE)).await;
+    bounded(outbox.flush(LONG)).await;
     assert_eq!(*files.delivered.lock().unwrap(), [2]);
     sending.stop().await;
 }

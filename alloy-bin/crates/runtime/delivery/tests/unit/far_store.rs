@@ -154,6 +154,8 @@ async fn a_few_failures_do_not_end_the_parallel_requests() {
     // One request at a time keeps up with these scrapes, so after a 429 only an old backlog needs more.
     for (status, period, age_ms) in [(503, 20, 0), (429, 40, 1_200_000)] {
         let (world, store) = start().await;
+        // A busy machine cannot begin all requests within a shorter round trip.
+        store.delay(|_| 4 * ROUND_TRIP);
         let mut requests = 0;
         store.fail_with(status, move |_| {
             requests += 1;

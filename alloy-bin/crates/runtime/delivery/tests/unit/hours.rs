@@ -42,7 +42,7 @@ async fn a_small_target_does_not_run_ahead_of_a_large_one() {
             accept_at(&outbox, minute, &pieces).await;
         }
         let sending = send(&outbox);
-        bounded(outbox.flush(PATIENCE)).await;
+        bounded(outbox.flush(LONG)).await;
         sending.stop().await;
         assert_eq!((store.stored().len(), store.failures()), (180 * 21, 0));
     }

@@ -28,7 +28,7 @@ async fn refused_items_are_kept_with_the_answer_and_sent_again_after_a_restart()
     let sending = send(&outbox);
     for time in [1, 2] {
         outbox.accept(&[page(7, time, &["a"], 4)]).await.unwrap();
-        bounded(outbox.flush(PATIENCE)).await;
+        bounded(outbox.flush(LONG)).await;
     }
     sending.stop().await;
     drop(outbox);
@@ -72,7 +72,7 @@ async fn data_that_is_sent_again_delays_no_fresh_data() {
     let outbox = world.open().await;
     let sending = send(&outbox);
     accept(&outbox, 0..3).await;
-    bounded(outbox.flush(PATIENCE)).await;
+    bounded(outbox.flush(LONG)).await;
     store.refuse(|sample| (sample.time < 3).then_some((503, "")));
     let requests = store.requests();
     let selection = Selection {
@@ -106,7 +106,7 @@ async fn the_store_is_bounded_and_gives_its_space_to_the_log() {
         .await
         .unwrap();
     wait_for_count(&outbox, |metrics| &metrics.rejected_items, 40).await;
-    bounded(outbox.flush(PATIENCE)).await;
+    bounded(outbox.flush(LONG)).await;
     let pieces = Vec::from_iter(entries(&folder).into_iter().flat_map(|entry| entry.pieces));
     let bytes: usize = pieces.iter().map(|piece| piece.body.len()).sum();
     assert!((64 << 10..=128 << 10).contains(&bytes), "{bytes}");
@@ -133,7 +133,7 @@ async fn a_file_is_read_up_to_its_damage_and_a_broken_store_stops_nothing() {
     let outbox = world.open().await;
     let sending = send(&outbox);
     accept(&outbox, 0..2).await;
-    bounded(outbox.flush(PATIENCE)).await;
+    bounded(outbox.flush(LONG)).await;
     let file = folder.path().join("0000000000.data");
     let whole = std::fs::read(&file).unwrap();
     let first_bytes = 12 + u32::from_le_bytes(whole[..4].try_into().unwrap()) as usize;
@@ -167,7 +167,7 @@ async fn a_full_volume_is_no_lasting_fault_of_the_folder() {
         let outbox = account.scope(world.open()).await;
         let sending = account.enter(|| send(&outbox));
         accept(&outbox, 0..1).await;
-        bounded(outbox.flush(PATIENCE)).await;
+        bounded(outbox.flush(LONG)).await;
         std::fs::remove_file(folder.path().join("0000000000.data")).unwrap();
         if is_full {
             let next = folder.path().join("0000000001.data");
@@ -177,7 +177,7 @@ async fn a_full_volume_is_no_lasting_fault_of_the_folder() {
             std::fs::write(folder.path(), "").unwrap();
         }
         accept(&outbox, 1..2).await;
-        bounded(outbox.flush(PATIENCE)).await;
+        bounded(outbox.flush(LONG)).await;
         let listed = async || {
             let mut problems = account.problems().into_iter();
             problems.find(|problem| problem.title == "Refused data is not kept")

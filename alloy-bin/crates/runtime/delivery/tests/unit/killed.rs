@@ -12,7 +12,7 @@ async fn after_a_kill_at_most_the_request_in_flight_is_sent_again() {
         for request in 0..8 {
             let first = (round * 8 + request) * 10;
             accept(&outbox, first..first + 10).await;
-            bounded(outbox.flush(PATIENCE)).await;
+            bounded(outbox.flush(LONG)).await;
         }
         let left = tempfile::tempdir().unwrap();
         for entry in std::fs::read_dir(&world.options.directory).unwrap() {

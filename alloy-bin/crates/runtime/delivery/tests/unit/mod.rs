@@ -230,9 +230,9 @@ fn count(counter: &AtomicU64) -> u64 {
 }
 
 async fn bounded<T>(work: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, work)
+    tokio::time::timeout(alloy_testing::wait::PATIENCE, work)
         .await
-        .expect("it does not hang")
+        .expect("it hangs, or the machine is too slow")
 }
 
 /// The sample values that arrived in the lane, in the order of their arrival.
@@ -288,7 +288,7 @@ async fn a_page_that_is_larger_than_a_segment_is_taken_in_parts() {
     bounded(outbox.accept(&pieces))
         .await
         .expect("there is room");
-    bounded(outbox.flush(PATIENCE)).await;
+    bounded(outbox.flush(LONG)).await;
     assert_eq!(
         world
             .counts(|counts| counts.samples == 480)

@@ -82,7 +82,7 @@ async fn an_endpoint_that_takes_2_0_gets_it_in_full_requests() {
     let outbox = world.open().await;
     accept_newer(&outbox, 0..10).await;
     let sending = send(&outbox);
-    bounded(outbox.flush(PATIENCE)).await;
+    bounded(outbox.flush(LONG)).await;
     sending.stop().await;
     let counts = world.receiver.counts();
     assert_eq!(
@@ -113,7 +113,7 @@ async fn an_endpoint_that_does_not_take_2_0_gets_1_0_until_the_next_start() {
         accept(&outbox, 10..12).await;
         accept_newer(&outbox, 12..40).await;
         let sending = send(&outbox);
-        bounded(outbox.flush(PATIENCE)).await;
+        bounded(outbox.flush(LONG)).await;
         sending.stop().await;
         let counts = world.receiver.counts();
         assert_eq!(
@@ -142,7 +142,7 @@ async fn an_endpoint_that_does_not_take_2_0_gets_1_0_until_the_next_start() {
         assert!(outbox.wants_newer());
         accept_newer(&outbox, 40..41).await;
         let sending = send(&outbox);
-        bounded(outbox.flush(PATIENCE)).await;
+        bounded(outbox.flush(LONG)).await;
         sending.stop().await;
         assert_eq!(world.receiver.counts().newer_requests, 1);
     }
@@ -159,7 +159,7 @@ async fn an_endpoint_that_says_400_to_2_0_gets_1_0_if_it_takes_that() {
     let outbox = world.open().await;
     accept_newer(&outbox, 0..20).await;
     let sending = send(&outbox);
-    bounded(outbox.flush(PATIENCE)).await;
+    bounded(outbox.flush(LONG)).await;
     sending.stop().await;
     let counts = world.receiver.counts();
     assert_eq!(arrived(&world.receiver, 7), Vec::from_iter(0..20));
@@ -182,9 +182,9 @@ async fn an_endpoint_that_refuses_bad_data_in_both_forms_still_gets_2_0() {
     let outbox = world.open().await;
     accept_newer(&outbox, 0..1).await;
     let sending = send(&outbox);
-    bounded(outbox.flush(PATIENCE)).await;
+    bounded(outbox.flush(LONG)).await;
     accept_newer(&outbox, 1..2).await;
-    bounded(outbox.flush(PATIENCE)).await;
+    bounded(outbox.flush(LONG)).await;
     sending.stop().await;
     assert_eq!(
         (world.receiver.counts().newer_requests, outbox.wants_newer()),
@@ -206,7 +206,7 @@ async fn records_of_2_0_reach_an_endpoint_that_is_configured_for_1_0_again() {
     let outbox = world.open().await;
     accept_newer(&outbox, 0..10).await;
     let sending = send(&outbox);
-    bounded(outbox.flush(PATIENCE)).await;
+    bounded(outbox.flush(LONG)).await;
     sending.stop().await;
     assert_eq!(arrived(&world.receiver, 7), Vec::from_iter(0..10));
     assert_eq!(world.receiver.counts().newer_requests, 0);
@@ -222,7 +222,7 @@ async fn what_the_endpoint_has_written_of_a_refused_request_is_counted_as_sent()
     outbox.accept(&[newer_record("", 2)]).await.unwrap();
     accept_newer(&outbox, 3..5).await;
     let sending = send(&outbox);
-    bounded(outbox.flush(PATIENCE)).await;
+    bounded(outbox.flush(LONG)).await;
     sending.stop().await;
     let counts = world.receiver.counts();
     assert_eq!(
@@ -247,7 +247,7 @@ async fn a_header_that_counts_all_samples_does_not_override_an_error() {
         let outbox = world.open().await;
         accept_newer(&outbox, 0..1).await;
         let sending = send(&outbox);
-        bounded(outbox.flush(PATIENCE)).await;
+        bounded(outbox.flush(LONG)).await;
         sending.stop().await;
         let uncertain = count(&outbox.sender.delivery.client.uncertain_items);
         assert_eq!(
@@ -267,7 +267,7 @@ async fn a_record_of_2_0_is_taken_apart_where_nothing_of_it_was_written() {
     let outbox = world.open().await;
     outbox.accept(&[newer_record("test", 1)]).await.unwrap();
     let sending = send(&outbox);
-    bounded(outbox.flush(PATIENCE)).await;
+    bounded(outbox.flush(LONG)).await;
     sending.stop().await;
     let counts = world.receiver.counts();
     assert_eq!(

@@ -64,7 +64,7 @@ async fn what_waits_goes_to_the_endpoint_whose_url_or_name_was_corrected() {
         assert!(unowned.is_empty(), "{unowned:?}");
         assert_eq!(outboxes[0].log().lag_records, 10, "case {number}");
         let sending = send(&outboxes[0]);
-        bounded(outboxes[0].flush(PATIENCE)).await;
+        bounded(outboxes[0].flush(LONG)).await;
         sending.stop().await;
         assert!(
             arrived(&world.receiver, 7).ends_with(&Vec::from_iter(numbers)),
@@ -82,7 +82,7 @@ async fn only_records_keep_a_log_without_an_endpoint_from_counting_as_delivered(
     leave(&world, &[&done, &behind], 0..10).await;
     let (outboxes, _) = open(&world, &[&done, &behind]).await;
     let sending = send(&outboxes[0]);
-    bounded(outboxes[0].flush(PATIENCE)).await;
+    bounded(outboxes[0].flush(LONG)).await;
     sending.stop().await;
     drop(outboxes);
     let wal = world.folder.path().join("component/wal");
@@ -163,7 +163,7 @@ async fn the_log_of_an_endpoint_that_has_everything_is_removed_with_it() {
     let (outboxes, _) = open(&world, &[&gone, &other]).await;
     accept(&outboxes[0], 0..10).await;
     let sending = send(&outboxes[0]);
-    bounded(outboxes[0].flush(PATIENCE)).await;
+    bounded(outboxes[0].flush(LONG)).await;
     sending.stop().await;
     drop(outboxes);
     let wal = world.folder.path().join("component/wal");

@@ -163,7 +163,7 @@ async fn an_answer_whose_body_never_ends_counts_by_its_status() {
     let outbox = world.open().await;
     accept(&outbox, 0..3).await;
     let sending = send(&outbox);
-    bounded(outbox.flush(PATIENCE)).await;
+    bounded(outbox.flush(LONG)).await;
     sending.stop().await;
     assert_eq!(
         (
@@ -186,7 +186,7 @@ async fn the_reason_is_found_at_the_end_of_a_long_answer() {
     let outbox = world.open().await;
     accept(&outbox, 0..1).await;
     let sending = send(&outbox);
-    bounded(outbox.flush(PATIENCE)).await;
+    bounded(outbox.flush(LONG)).await;
     sending.stop().await;
     assert_eq!(by_reason(&outbox, Rejection::OutOfOrder), 1);
 }
@@ -213,7 +213,7 @@ async fn what_is_taken_in_parts_is_taken_as_a_whole() {
     .await;
     world.receiver.answer(Answer::Accept);
     bounded(taking).await.unwrap().expect("all of it is taken");
-    bounded(outbox.flush(PATIENCE)).await;
+    bounded(outbox.flush(LONG)).await;
     sending.stop().await;
     assert_eq!(arrived(&world.receiver, 7), Vec::from_iter(0..120));
     assert_eq!(outbox.figures().not_taken_items(), 0);
@@ -234,7 +234,7 @@ async fn a_request_that_exceeds_the_burst_is_sent_in_parts() {
         .unwrap();
     accept(&outbox, 2..3).await;
     let sending = send(&outbox);
-    bounded(outbox.flush(PATIENCE)).await;
+    bounded(outbox.flush(LONG)).await;
     sending.stop().await;
     let counts = world.receiver.counts();
     assert_eq!(

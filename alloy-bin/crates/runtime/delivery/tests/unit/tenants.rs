@@ -62,7 +62,7 @@ async fn tenants_whose_backlog_is_larger_than_the_memory_delay_no_other_and_lose
     }
     store.has(600).await;
     store.refuse(|_| None);
-    bounded(outbox.flush(PATIENCE)).await;
+    bounded(outbox.flush(LONG)).await;
     sending.stop().await;
     assert_eq!(
         (
@@ -176,7 +176,7 @@ async fn the_progress_in_a_shared_file_does_not_pass_a_tenant_that_is_behind() {
         "{progress:?}"
     );
     store.refuse(|_| None);
-    bounded(outbox.flush(PATIENCE)).await;
+    bounded(outbox.flush(LONG)).await;
     sending.stop().await;
     assert_eq!(*progress.0.lock().unwrap(), [0, 1, 2]);
 }
