@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::MEMBERS_MAX;
 use crate::membership::{Hint, Membership, NodeName, Phase, View};
 use crate::timeouts::{ABSENCE_TIMEOUT, SAVE_INTERVAL};
 
@@ -13,6 +14,8 @@ const FAILED_WAIT: Duration = Duration::from_secs(5);
 /// The time for which a member that has left stays in the hint. Members that stop together see each other leave, and
 /// still have to wait for each other's saved states at the next start.
 const DEPARTURE_DELAY: Duration = Duration::from_secs(10);
+/// The interval at which the end of a wait for saved states is looked for.
+const AWAITED_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Hint {
     /// Calls `save` with a new hint whenever the members have changed, until this node leaves. `self` is the hint that is
@@ -20,8 +23,22 @@ impl Hint {
     ///
     /// A member that is gone is removed after 10 s. A node that is alone may be cut off, so it keeps its last hint for a
     /// minute, unless these members have said goodbye.
-    pub async fn follow<F>(self, membership: &dyn Membership, mut save: impl FnMut(Hint) -> F)
+    pub async fn follow<F>(self, membership: &dyn Membership, save: impl FnMut(Hint) -> F)
     where
+        F: Future<Output = bool>,
+    {
+        self.follow_keeping(membership, BTreeSet::new, save).await;
+    }
+
+    /// Does the same as [`follow`](Hint::follow), but keeps the members whose saved states are `awaited`. A restart in
+    /// that wait has to wait for them, too.
+    #[doc(hidden)]
+    pub async fn follow_keeping<F>(
+        self,
+        membership: &dyn Membership,
+        awaited: impl Fn() -> BTreeSet<NodeName>,
+        mut save: impl FnMut(Hint) -> F,
+    ) where
         F: Future<Output = bool>,
     {
         let mut saved = self;
@@ -31,6 +48,7 @@ impl Hint {
             .member(membership.me())
             .is_some_and(|me| me.phase != Phase::Leaving)
         {
+            departures.awaited = awaited();
             let hint = departures.next_hint(Instant::now(), &saved, &view, membership.me());
             if hint != saved {
                 if save(hint.clone()).await {
@@ -39,7 +57,7 @@ impl Hint {
                 } else {
                     sleep(FAILED_WAIT).await;
                 }
-            } else if let Some(deadline) = departures.deadline() {
+            } else if let Some(deadline) = departures.deadline(Instant::now()) {
                 _ = timeout_at(deadline, membership.changed(view.epoch())).await;
             } else {
                 membership.changed(view.epoch()).await;
@@ -58,6 +76,8 @@ struct Departures {
     leavers: BTreeSet<NodeName>,
     /// The time since which this node is alone, although not all others have said goodbye.
     cut_off_since: Option<Instant>,
+    /// The members whose saved states this node waits for.
+    awaited: BTreeSet<NodeName>,
 }
 
 impl Departures {
@@ -86,26 +106,27 @@ impl Departures {
             removal.or_insert(now + DEPARTURE_DELAY);
         }
 
-        // A member that joins is saved at once.
+        // A member that joins is saved at once, and may replace any other.
         let known: BTreeSet<_> = saved.members.iter().collect();
-        if !present.members.iter().all(|member| known.contains(member)) {
-            return present;
-        }
-        if self
-            .cut_off_since
-            .is_some_and(|since| now >= since + ABSENCE_TIMEOUT)
-        {
-            return present;
-        }
-        let mut hint = saved.clone();
-        let is_kept = |name: &NodeName| self.removals.get(name).is_none_or(|at| now < *at);
-        hint.members
-            .retain(|(name, _)| may_be_cut_off || is_kept(name));
-        hint
+        let has_one_joined = !present.members.iter().all(|member| known.contains(member));
+        let is_kept = |name: &NodeName| match (self.removals.get(name), self.cut_off_since) {
+            (None, _) => false,
+            _ if self.awaited.contains(name) => true,
+            (Some(_), Some(since)) => now < since + ABSENCE_TIMEOUT,
+            (Some(removal), None) => now < *removal && !has_one_joined,
+        };
+        let mut members = present.members;
+        let kept = saved.members.iter().filter(|(name, _)| is_kept(name));
+        members.extend(kept.take(MEMBERS_MAX - members.len()).cloned());
+        members.sort();
+        Hint { members }
     }
 
-    /// Returns the time of the next removal.
-    fn deadline(&self) -> Option<Instant> {
+    /// Returns the time at which the hint may change although the view does not.
+    fn deadline(&self, now: Instant) -> Option<Instant> {
+        if !self.awaited.is_empty() {
+            return Some(now + AWAITED_INTERVAL);
+        }
         let cut_off = self.cut_off_since.map(|since| since + ABSENCE_TIMEOUT);
         cut_off.or_else(|| self.removals.values().min().copied())
     }
@@ -131,16 +152,22 @@ mod tests {
 
     /// Begins with a hint of "abc". Each step has a second, the other members then, and those that have to be in the hint.
     fn check(steps: &[(u64, &str, &str)]) {
+        check_awaiting(0, steps);
+    }
+
+    /// Does the same while the states of "c" are awaited until this second.
+    fn check_awaiting(until: u64, steps: &[(u64, &str, &str)]) {
         let (start, me) = (Instant::now(), NodeName::from("m"));
         let mut saved = Hint::of(&view("abc"), &me);
         let mut departures = Departures::default();
         for (second, others, expected) in steps {
             let now = start + Duration::from_secs(*second);
+            departures.awaited = (*second < until).then(|| "c".into()).into_iter().collect();
             saved = departures.next_hint(now, &saved, &view(others), &me);
             assert_eq!(saved, Hint::of(&view(expected), &me), "at {second} s");
             // The caller asks again after each save, and then sleeps until the deadline.
             assert_eq!(departures.next_hint(now, &saved, &view(others), &me), saved);
-            assert!(departures.deadline().is_none_or(|at| at > now));
+            assert!(departures.deadline(now).is_none_or(|at| at > now));
         }
     }
 
@@ -174,6 +201,19 @@ mod tests {
             (36, "a", "ab"),
             (39, "ab", "ab"),
         ]);
+    }
+
+    #[test]
+    fn a_member_stays_exactly_as_long_as_its_states_are_awaited() {
+        let steps = [
+            (0, "a", "abc"),
+            (10, "a", "ac"),
+            (20, "ad", "acd"),
+            (29, "ad", "acd"),
+            (30, "ad", "ad"),
+        ];
+        check_awaiting(30, &steps);
+        check_awaiting(70, &[(0, "", "abc"), (60, "", "c"), (70, "", "")]);
     }
 
     #[test]

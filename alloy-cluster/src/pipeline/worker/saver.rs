@@ -150,7 +150,8 @@ async fn follow_members(shared: &Shared, store: Store, saved: Hint) -> Infallibl
             false
         }
     };
-    saved.follow(&shared.cluster, save).await;
+    let awaited = || shared.with_handover(|handover| handover.awaited().cloned().collect());
+    saved.follow_keeping(&shared.cluster, awaited, save).await;
     std::future::pending().await
 }
 

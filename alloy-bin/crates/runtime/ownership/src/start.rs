@@ -268,7 +268,7 @@ impl MemberTask {
         };
         let last_view = async {
             if let Some(last_view) = last_view {
-                last_view.follow(&cluster).await;
+                last_view.follow(&cluster, &ownership).await;
             }
         };
         let beside = async {

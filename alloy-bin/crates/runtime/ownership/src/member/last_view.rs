@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
+use crate::service::Ownership;
 use alloy_cluster::{Hint, Membership};
 use alloy_system::internal::storage_watch::checked_in;
 use alloy_system::{finished, spawn_blocking, storage};
@@ -28,8 +29,8 @@ impl LastView {
         hint.ok().flatten().unwrap_or_default()
     }
 
-    /// Writes the file whenever the members have changed.
-    pub(crate) async fn follow(self, membership: &dyn Membership) {
+    /// Writes the file whenever the members have changed. It keeps those whose saved states a component waits for.
+    pub(crate) async fn follow(self, membership: &dyn Membership, ownership: &Ownership) {
         let write = |hint: Hint| {
             let path = self.path.clone();
             let write = move || {
@@ -38,7 +39,12 @@ impl LastView {
             };
             async { finished(spawn_blocking(write).await) }
         };
-        self.read().follow(membership, write).await;
+        let awaited = || {
+            let components = ownership.awaited_members().into_iter();
+            let members = components.flat_map(|(_, members)| members);
+            members.map(|name| name.as_str().into()).collect()
+        };
+        self.read().follow_keeping(membership, awaited, write).await;
     }
 }
 
