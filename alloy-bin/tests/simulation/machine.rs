@@ -28,6 +28,8 @@ pub(crate) struct Machine {
     pub(crate) successor: Option<(Host, Ms)>,
     /// The last time at which a process has run here.
     pub(crate) last_run: Option<Ms>,
+    /// The machines for which its last process may have waited at the last look.
+    pub(crate) awaited: Vec<Host>,
     boots: u64,
 }
 
@@ -62,6 +64,7 @@ impl Machine {
             member: None,
             successor: None,
             last_run: None,
+            awaited: Vec::new(),
             boots: 0,
         }
     }

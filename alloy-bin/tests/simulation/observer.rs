@@ -203,6 +203,9 @@ impl World {
         self.note_lone_drops();
         self.note_hanging_starts();
         self.note_last_slots_in_handovers();
+        for host in self.running() {
+            self.machines[host].awaited = self.awaited_by(host);
+        }
         if self.may_all_wait() {
             let at = self.now;
             for run in self.evidence.runs.values_mut() {
@@ -334,23 +337,30 @@ impl World {
     /// Returns true if each member is unable, or has just started and may wait for discovery or for members that are out of reach.
     fn may_all_wait(&self) -> bool {
         self.running().into_iter().all(|host| {
-            let member = self.machines[host].member.as_ref().unwrap();
-            let is_young = self.now <= member.started + ABSENCE_MS + DETECTION_MS;
-            let may_wait = is_young && self.misses_member(host, member.started);
-            self.has_fault(host, &DISABLING) || !member.is_ready || may_wait
+            let machine = &self.machines[host];
+            let is_ready = machine.member.as_ref().unwrap().is_ready;
+            self.has_fault(host, &DISABLING) || !is_ready || !machine.awaited.is_empty()
         })
     }
 
-    /// Returns true if a member is out of this one's reach that has run shortly before its start, or since.
-    fn misses_member(&self, host: Host, started: Ms) -> bool {
+    /// Returns the members that one which has just started may wait for. They are out of its reach, and have run shortly before
+    /// its start or since, or its last process has ended while it waited for them.
+    fn awaited_by(&self, host: Host) -> Vec<Host> {
+        let started = self.machines[host].member.as_ref().unwrap().started;
+        if self.now > started + ABSENCE_MS + DETECTION_MS {
+            return Vec::new();
+        }
         let running = self.running();
-        self.machines.iter().enumerate().any(|(other, machine)| {
-            let is_known = machine.last_run.is_some_and(|at| at + ABSENCE_MS > started);
+        let is_awaited = |&other: &Host| {
+            let last_run = self.machines[other].last_run;
+            let is_known = last_run.is_some_and(|at| at + ABSENCE_MS > started)
+                || self.machines[host].awaited.contains(&other);
             is_known
                 && (!running.contains(&other)
                     || self.is_cut(host, other)
                     || self.is_cut(other, host))
-        })
+        };
+        (0..self.machines.len()).filter(is_awaited).collect()
     }
 }
 
