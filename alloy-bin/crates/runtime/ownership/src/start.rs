@@ -266,9 +266,14 @@ impl MemberTask {
                 }
             }
         };
+        let awaited = || {
+            let components = ownership.awaited_members().into_iter();
+            let members = components.flat_map(|(_, members)| members);
+            members.map(|name| name.as_str().into()).collect()
+        };
         let last_view = async {
             if let Some(last_view) = last_view {
-                last_view.follow(&cluster, &ownership).await;
+                last_view.follow(&cluster, awaited).await;
             }
         };
         let beside = async {

@@ -1,10 +1,10 @@
 //! The members that this node saw last, saved for the next start: a node that finds none of them
 //! then waits before it takes over all keys.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use crate::service::Ownership;
-use alloy_cluster::{Hint, Membership};
+use alloy_cluster::{Hint, Membership, NodeName};
 use alloy_system::internal::storage_watch::checked_in;
 use alloy_system::{finished, spawn_blocking, storage};
 
@@ -29,8 +29,12 @@ impl LastView {
         hint.ok().flatten().unwrap_or_default()
     }
 
-    /// Writes the file whenever the members have changed. It keeps those whose saved states a component waits for.
-    pub(crate) async fn follow(self, membership: &dyn Membership, ownership: &Ownership) {
+    /// Writes the file whenever the members have changed. It keeps those whose saved states are `awaited`.
+    pub(crate) async fn follow(
+        self,
+        membership: &dyn Membership,
+        awaited: impl Fn() -> BTreeSet<NodeName>,
+    ) {
         let write = |hint: Hint| {
             let path = self.path.clone();
             let write = move || {
@@ -38,11 +42,6 @@ impl LastView {
                 checked_in(&path.with_file_name(""), "the list of members", 0, write).is_ok()
             };
             async { finished(spawn_blocking(write).await) }
-        };
-        let awaited = || {
-            let components = ownership.awaited_members().into_iter();
-            let members = components.flat_map(|(_, members)| members);
-            members.map(|name| name.as_str().into()).collect()
         };
         self.read().follow_keeping(membership, awaited, write).await;
     }
