@@ -370,6 +370,7 @@ impl Handover {
 
     /// Adds members from before the restart, for a caller that reads them together with its states.
     pub(crate) fn expect_members(&mut self, now: Instant, before: &Hint) {
+        self.restart.continue_waits(now, before);
         let names = before.members().iter().map(|(name, _)| name.clone());
         if let Some(wait) = self.restart.expect(now, names.collect(), &self.members) {
             self.follow_wait(now, wait);

@@ -8,20 +8,22 @@
 //! A saved state is also sent to the owner of its key, which may have started without it. If the cluster has kept running,
 //! the sender says so first, because the state may then be an old copy.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use super::members::Members;
 use super::send_queue::SendQueue;
 use super::wire::Message;
 use crate::membership::hint::MEMBERS_MAX;
-use crate::membership::{NodeName, Phase, View};
+use crate::membership::{Hint, NodeName, Phase, View};
 use crate::timeouts::ABSENCE_TIMEOUT;
 
 /// The version of the protocol from which on members wait for each other and mark saved states.
 pub(super) const SAVED_VERSION: u8 = 3;
 /// Interval at which a waiting node tells the members whom it expects.
 const TELL_INTERVAL: Duration = Duration::from_secs(1);
+/// The shortest rest of a wait, also after a member has come. In this time the members say whom they expect, and whether the cluster has kept running.
+const WAIT_MIN: Duration = Duration::from_secs(2);
 
 /// This value says whether the states in the cluster descend from those on the disks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -55,6 +57,8 @@ pub(super) struct Restart {
     expected: BTreeSet<NodeName>,
     /// The time at which this node is established at the latest. `None` while it knows of no other member.
     until: Option<Instant>,
+    /// The ends of the waits that an earlier process has begun, for members that have not been back since.
+    earlier_waits: BTreeMap<NodeName, Instant>,
     tell_at: Option<Instant>,
     /// The time until which this node waits for any other member.
     alone_until: Option<Instant>,
@@ -90,6 +94,14 @@ impl Restart {
         self.expected.iter().filter(|name| !members.contains(name))
     }
 
+    /// Counts the waits of earlier processes, so that restarts cannot hold the keys for ever.
+    pub(super) fn continue_waits(&mut self, now: Instant, before: &Hint) {
+        for (name, waited) in before.waited() {
+            let end = now + ABSENCE_TIMEOUT.saturating_sub(waited).max(WAIT_MIN);
+            self.earlier_waits.insert(name.clone(), end);
+        }
+    }
+
     /// Returns true if the saved states were still missing.
     pub(super) fn end_loading(&mut self) -> bool {
         std::mem::take(&mut self.is_loading)
@@ -103,6 +115,13 @@ impl Restart {
 
     /// Ends the wait for any other member if the new view has one.
     pub(super) fn follow_view(&mut self, now: Instant, before: &View, view: &View) -> Wait {
+        self.earlier_waits
+            .retain(|name, _| view.member(name).is_none());
+        let mut members = view.members().iter();
+        if members.any(|member| before.member(&member.node.name).is_none()) {
+            let ends = self.earlier_waits.values_mut();
+            ends.for_each(|end| *end = (now + WAIT_MIN).max(*end));
+        }
         let has_one_stopped = before.members().iter().any(|old| {
             let new = view.member(&old.node.name);
             old.phase != Phase::Joining
@@ -167,7 +186,11 @@ impl Restart {
 
     /// Ends the wait if its time is over.
     pub(super) fn expire(&mut self, now: Instant, members: &Members) -> Wait {
-        if self.until.is_some_and(|until| until <= now) {
+        let ends = self
+            .awaited(members)
+            .map(|name| self.earlier_waits.get(name));
+        let are_waits_over = ends.map(|end| end.is_some_and(|end| *end <= now)).min();
+        if self.until.is_some_and(|until| until <= now) || are_waits_over == Some(true) {
             return self.establish(members);
         }
         Wait::Unchanged

@@ -3,7 +3,9 @@
 #[cfg(feature = "tokio")]
 mod following;
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -24,11 +26,16 @@ const VERSION: u8 = 1;
 /// it is alone only because the names in its configuration cannot be resolved at that moment.
 ///
 /// ```text
-/// | ALCH | version (1) | member count (u32) | name, address, incarnation, renewal (0) ... |
+/// | ALCH | version (1) | member count (u32) | name, address, incarnation, renewal (0) ... | waits |
 /// ```
+///
+/// `waits` has one byte for each member: the seconds for which this node has already waited for its saved states. It is left
+/// out if all are 0.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Hint {
     members: Vec<(NodeName, SocketAddr)>,
+    /// The waits in seconds. None of them is 0.
+    waited: BTreeMap<NodeName, u8>,
 }
 
 impl Hint {
@@ -41,12 +48,19 @@ impl Hint {
         let members = members.map(|member| (member.node.name.clone(), member.node.address));
         Hint {
             members: members.take(MEMBERS_MAX).collect(),
+            waited: BTreeMap::new(),
         }
     }
 
     /// Returns the names and addresses of the members.
     pub fn members(&self) -> &[(NodeName, SocketAddr)] {
         &self.members
+    }
+
+    /// Returns the members for whose saved states this node has waited before its restart, and the times.
+    pub(crate) fn waited(&self) -> impl Iterator<Item = (&NodeName, Duration)> {
+        let waited = self.waited.iter();
+        waited.map(|(name, seconds)| (name, Duration::from_secs((*seconds).into())))
     }
 
     /// Returns the hint as bytes that [`decode`](Hint::decode) can read, in this version and in
@@ -64,6 +78,11 @@ impl Hint {
                 renewal: 0,
             };
             codec::put_identity(&mut out, &life);
+        }
+        if !self.waited.is_empty() {
+            for (name, _) in &self.members {
+                out.put_u8(self.waited.get(name).copied().unwrap_or(0));
+            }
         }
         out.freeze()
     }
@@ -86,7 +105,14 @@ fn decode(bytes: &[u8]) -> Result<Hint, CodecError> {
         let identity = codec::take_identity(&mut rest)?;
         members.push((identity.name.clone(), identity.address));
     }
-    Ok(Hint { members })
+    let waits = members
+        .iter()
+        .zip(rest)
+        .filter(|(_, seconds)| **seconds > 0);
+    let waited = waits
+        .map(|((name, _), seconds)| (name.clone(), *seconds))
+        .collect();
+    Ok(Hint { members, waited })
 }
 
 #[cfg(test)]
@@ -102,6 +128,14 @@ mod tests {
         let members = members.map(|(name, address)| (name.into(), address.parse().expect("valid")));
         assert_eq!(hint.members(), members);
         assert_eq!(hint.encode(), recorded("hint"));
+    }
+
+    #[test]
+    fn waits_follow_the_bytes_that_older_versions_read() {
+        let mut hint = Hint::decode(&recorded("hint"));
+        hint.waited.insert("six".into(), 42);
+        assert_eq!(hint.encode(), [&recorded("hint")[..], &[0, 42]].concat());
+        assert_eq!(Hint::decode(&hint.encode()), hint);
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use alloy_cluster::testing::{Network, NetworkOptions};
-use alloy_cluster::{Activity, Hint, Key, Version};
+use alloy_cluster::{Activity, Hint, Key, Member, Node, Version, View};
 use bytes::Bytes;
 
 const KEYS: Key = 30;
@@ -105,6 +105,54 @@ fn all_members_restart_in_any_order() {
             check_continued(&network, since, &counts);
         }
     }
+}
+
+/// Notes in the hint of "node-0" or "node-1" that it has already waited for "node-2".
+fn after_waiting(disk: &Disk, seconds: u8) -> Disk {
+    Disk {
+        hint: Hint::decode(&[&disk.hint.encode()[..], &[0, seconds]].concat()),
+        states: disk.states.clone(),
+    }
+}
+
+#[test]
+fn a_second_restart_waits_for_the_rest_of_the_minute() {
+    let mut network = cluster(NetworkOptions::healthy(1));
+    let ((disks, _), since) = (stop_all(&mut network), network.started().len());
+    for index in [0, 1] {
+        start(
+            &mut network,
+            NAMES[index],
+            &after_waiting(&disks[index], 40),
+        );
+    }
+    network.run_for(seconds(19), |_| {});
+    assert_eq!(network.started().len(), since);
+    network.run_until("settled", seconds(8), Network::is_settled);
+}
+
+#[test]
+fn a_wait_that_is_over_does_not_shorten_the_wait_for_another_member() {
+    let mut network = cluster(NetworkOptions::healthy(1));
+    let ((disks, _), since) = (stop_all(&mut network), network.started().len());
+    start(&mut network, "node-0", &after_waiting(&disks[0], 59));
+    network.run_for(seconds(20), |_| {});
+    assert_eq!(network.started().len(), since);
+
+    // Only the member that comes now knows of the fourth one.
+    let fourth = Member::new(Node::new("node-3", ([10, 0, 0, 9], 1).into()));
+    let hint = Hint::of(&View::new(1, vec![fourth]), &"node-1".into());
+    start(
+        &mut network,
+        "node-1",
+        &Disk {
+            hint,
+            ..disks[1].clone()
+        },
+    );
+    network.run_for(seconds(30), |_| {});
+    assert_eq!(network.started().len(), since);
+    network.run_until("settled", seconds(20), Network::is_settled);
 }
 
 #[test]

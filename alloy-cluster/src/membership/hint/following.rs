@@ -31,7 +31,7 @@ impl Hint {
     }
 
     /// Does the same as [`follow`](Hint::follow), but keeps the members whose saved states are `awaited`. A restart in
-    /// that wait has to wait for them, too.
+    /// that wait goes on with it, for the time that is left.
     #[doc(hidden)]
     pub async fn follow_keeping<F>(
         self,
@@ -41,9 +41,9 @@ impl Hint {
     ) where
         F: Future<Output = bool>,
     {
+        let mut departures = Departures::after(&self);
         let mut saved = self;
         let mut view = membership.view();
-        let mut departures = Departures::default();
         while view
             .member(membership.me())
             .is_some_and(|me| me.phase != Phase::Leaving)
@@ -78,9 +78,19 @@ struct Departures {
     cut_off_since: Option<Instant>,
     /// The members whose saved states this node waits for.
     awaited: BTreeSet<NodeName>,
+    /// The times for which earlier processes have waited for members that are still missing.
+    earlier_waits: BTreeMap<NodeName, Duration>,
 }
 
 impl Departures {
+    fn after(saved: &Hint) -> Self {
+        let waits = saved.waited().map(|(name, time)| (name.clone(), time));
+        Departures {
+            earlier_waits: waits.collect(),
+            ..Departures::default()
+        }
+    }
+
     /// Returns the hint that has to be saved now.
     fn next_hint(&mut self, now: Instant, saved: &Hint, view: &View, me: &NodeName) -> Hint {
         let names = saved.members.iter().map(|(name, _)| name);
@@ -101,6 +111,7 @@ impl Departures {
             self.removals.values_mut().for_each(|at| *at += now - since);
         }
         self.removals.retain(|name, _| missing.contains(name));
+        self.earlier_waits.retain(|name, _| missing.contains(name));
         for name in missing {
             let removal = self.removals.entry(name.clone());
             removal.or_insert(now + DEPARTURE_DELAY);
@@ -119,7 +130,22 @@ impl Departures {
         let kept = saved.members.iter().filter(|(name, _)| is_kept(name));
         members.extend(kept.take(MEMBERS_MAX - members.len()).cloned());
         members.sort();
-        Hint { members }
+        let waited = members
+            .iter()
+            .filter_map(|(name, _)| Some((name.clone(), self.seconds_waited(now, name)?)));
+        let waited = waited.collect();
+        Hint { members, waited }
+    }
+
+    /// Returns the whole wait for a missing member, once that has lasted for so long that only the wait keeps it in the hint.
+    fn seconds_waited(&self, now: Instant, name: &NodeName) -> Option<u8> {
+        let missed_until = self.cut_off_since.unwrap_or(now);
+        let mut time = self.earlier_waits.get(name).copied().unwrap_or_default();
+        if self.awaited.contains(name) {
+            let removal = self.removals.get(name)?;
+            time += (missed_until + DEPARTURE_DELAY).saturating_duration_since(*removal);
+        }
+        (time >= DEPARTURE_DELAY).then(|| time.min(ABSENCE_TIMEOUT).as_secs() as u8)
     }
 
     /// Returns the time at which the hint may change although the view does not.
@@ -164,7 +190,8 @@ mod tests {
             let now = start + Duration::from_secs(*second);
             departures.awaited = (*second < until).then(|| "c".into()).into_iter().collect();
             saved = departures.next_hint(now, &saved, &view(others), &me);
-            assert_eq!(saved, Hint::of(&view(expected), &me), "at {second} s");
+            let expected = Hint::of(&view(expected), &me);
+            assert_eq!(saved.members, expected.members, "at {second} s");
             // The caller asks again after each save, and then sleeps until the deadline.
             assert_eq!(departures.next_hint(now, &saved, &view(others), &me), saved);
             assert!(departures.deadline(now).is_none_or(|at| at > now));
@@ -214,6 +241,37 @@ mod tests {
         ];
         check_awaiting(30, &steps);
         check_awaiting(70, &[(0, "", "abc"), (60, "", "c"), (70, "", "")]);
+    }
+
+    /// Runs one process that awaits "c", with these other members from each second on. Returns its last hint.
+    fn run_process(mut saved: Hint, steps: &[(u64, &str)]) -> Hint {
+        let start = Instant::now();
+        let mut departures = Departures::after(&saved);
+        departures.awaited.insert("c".into());
+        for (second, others) in steps {
+            let now = start + Duration::from_secs(*second);
+            saved = departures.next_hint(now, &saved, &view(others), &"m".into());
+        }
+        Hint::decode(&saved.encode())
+    }
+
+    #[test]
+    fn the_waits_of_processes_add_up_except_while_the_node_is_alone() {
+        let seconds = |hint: &Hint| hint.waited.get(&NodeName::from("c")).copied();
+        let hint = Hint::of(&view("abc"), &"m".into());
+        let hint = run_process(hint, &[(0, ""), (1, "ab"), (10, "ab")]);
+        assert_eq!(seconds(&hint), None);
+        let hint = run_process(hint, &[(0, ""), (50, "")]);
+        assert_eq!(seconds(&hint), None);
+        let hint = run_process(hint, &[(0, ""), (5, "ab"), (25, "ab")]);
+        assert_eq!(seconds(&hint), Some(20));
+        let hint = run_process(hint, &[(0, ""), (1, "ab"), (6, ""), (40, "")]);
+        assert_eq!(seconds(&hint), Some(25));
+        assert_eq!(hint.waited.len(), 1);
+
+        // The member may have newer states after it was back.
+        let hint = run_process(hint, &[(0, "ab"), (1, "abc"), (2, "ab")]);
+        assert_eq!(seconds(&hint), None);
     }
 
     #[test]
