@@ -28,8 +28,8 @@ pub(crate) struct Machine {
     pub(crate) successor: Option<(Host, Ms)>,
     /// The last time at which a process has run here.
     pub(crate) last_run: Option<Ms>,
-    /// The machines for which its last process may have waited at the last look.
-    pub(crate) awaited: Vec<Host>,
+    /// The machines for which its last process may have waited at the last look, and for how long its processes have done so.
+    pub(crate) awaited: Vec<(Host, Ms)>,
     boots: u64,
 }
 

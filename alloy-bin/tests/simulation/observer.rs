@@ -13,11 +13,14 @@ use crate::evidence::{Losses, Stream};
 use crate::http::{self, Message};
 use crate::network::OBSERVER;
 use crate::promise::history::{KEYS, Ms};
-use crate::promise::run::{Adoption, Hit, Wait};
+use crate::promise::run::{Adoption, Hit, LOOK_MS, Wait};
 use crate::promise::schedule::{END, Fault, Kind};
 use crate::promise::times::{ABSENCE_MS, DETECTION_MS, ISOLATION_MS, PAUSE_MS};
 use crate::wire::{Packet, PacketKind};
 use crate::world::{Host, World};
+
+/// The time after which a member saves for how long it has waited for another one.
+const DEPARTURE_MS: Ms = 10_000;
 
 /// The faults under which a member cannot get data to the endpoint.
 const DISABLING: [Kind; 6] = [
@@ -344,23 +347,31 @@ impl World {
     }
 
     /// Returns the members that one which has just started may wait for. They are out of its reach, and have run shortly before
-    /// its start or since, or its last process has ended while it waited for them.
-    fn awaited_by(&self, host: Host) -> Vec<Host> {
+    /// its start or since, or its last process has ended while it waited for them. The waits of its processes add up to a
+    /// minute, without the time in which they are alone or too young to have saved it.
+    fn awaited_by(&self, host: Host) -> Vec<(Host, Ms)> {
         let started = self.machines[host].member.as_ref().unwrap().started;
         if self.now > started + ABSENCE_MS + DETECTION_MS {
             return Vec::new();
         }
         let running = self.running();
-        let is_awaited = |&other: &Host| {
+        let is_in_reach = |other: Host| {
+            running.contains(&other) && !self.is_cut(host, other) && !self.is_cut(other, host)
+        };
+        let has_company = running
+            .iter()
+            .any(|&other| other != host && is_in_reach(other));
+        let is_counted = has_company && self.now > started + DEPARTURE_MS;
+        let wait = |other: Host| {
+            let mut earlier = self.machines[host].awaited.iter();
+            let waited = earlier.find_map(|&(awaited, time)| (awaited == other).then_some(time));
             let last_run = self.machines[other].last_run;
             let is_known = last_run.is_some_and(|at| at + ABSENCE_MS > started)
-                || self.machines[host].awaited.contains(&other);
-            is_known
-                && (!running.contains(&other)
-                    || self.is_cut(host, other)
-                    || self.is_cut(other, host))
+                || waited.is_some_and(|time| time <= ABSENCE_MS + DETECTION_MS);
+            let time = waited.unwrap_or(0) + if is_counted { LOOK_MS } else { 0 };
+            (is_known && !is_in_reach(other)).then_some((other, time))
         };
-        (0..self.machines.len()).filter(is_awaited).collect()
+        (0..self.machines.len()).filter_map(wait).collect()
     }
 }
 
