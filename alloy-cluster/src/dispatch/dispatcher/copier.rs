@@ -398,7 +398,9 @@ mod tests {
     use super::*;
     use crate::dispatch::backlogs::Backlog;
     use crate::dispatch::backlogs::sender_state::SenderState;
+    use crate::dispatch::dispatcher::copies::{Copies, Room};
     use crate::dispatch::dispatcher::types::DeliveryOptions;
+    use crate::dispatch::dispatcher::wire::{Intent, RecordBatch};
     use crate::membership::{Member, Node, View};
     use crate::timeouts::{ANSWER_TIMEOUT, RETRY_INTERVAL};
 
@@ -516,6 +518,41 @@ mod tests {
         assert!(!is_asked_after_report(&mut b));
         b.backlogs.set_sender_state(b.now, able(b.now));
         assert!(is_asked_after_report(&mut b));
+    }
+
+    #[test]
+    fn a_suspended_member_refuses_a_copy_only_if_the_owner_has_another_choice() {
+        let [mut a, mut b, mut c] = meeting();
+        let owner = a.view.member(&a.me).unwrap().node.clone();
+        let is_refused = |b: &mut Context, intent| {
+            let room = Room {
+                logs: 1,
+                used_bytes: 0,
+                limit_bytes: 1000,
+                segment_bytes: 0,
+                is_writable: true,
+                is_handing_over: true,
+            };
+            let batch = RecordBatch {
+                id: 1,
+                sequence: 1,
+                intent,
+                first: 0,
+                from: 0,
+                backlog_bytes: 0,
+                delivered: Vec::new(),
+                records: vec![Copied::Gone],
+            };
+            let mut copies = Copies::default();
+            copies.handle_batch(b, room, owner.clone(), batch);
+            assert!(!copies.contains(1));
+            b.messages.pop_front().is_some()
+        };
+        pass(&mut a, &mut b);
+        assert!(!is_refused(&mut b, Intent::Keep));
+        assert!(is_refused(&mut b, Intent::Adopt));
+        pass(&mut c, &mut b);
+        assert!(is_refused(&mut b, Intent::Keep));
     }
 
     #[test]

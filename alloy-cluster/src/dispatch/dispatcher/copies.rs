@@ -111,6 +111,15 @@ impl Copies {
             self.remove(context, id);
             return context.send(&from.name, &Message::Stored { id, sequence });
         }
+        // A member that stays may soon open its logs again. The owner repeats the batch, but would not ask again for a
+        // while after a refusal. So it is refused only if it can go to another member.
+        if room.is_handing_over
+            && batch.intent == Intent::Keep
+            && !context.is_leaving(&context.me)
+            && (context.possible_holders().iter()).all(|node| node.name == from.name)
+        {
+            return;
+        }
         if let Err(reason) = self.check(context, room, &from, &batch) {
             match self.by_id.get_mut(&id) {
                 // The owner gives the rest to another member.
