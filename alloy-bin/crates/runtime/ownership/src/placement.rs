@@ -2,6 +2,8 @@
 //!
 //! The component has a handover with a single key, through which its members tell each other their ability.
 
+use alloy_system::internal::storage_watch;
+
 use crate::member::shard::{Shard, Turn};
 use crate::member::shards::PLACEMENT;
 use crate::member::sharing::Sharing;
@@ -13,6 +15,7 @@ use crate::service::Ownership;
 pub struct Placement {
     ownership: Ownership,
     shard: Shard,
+    is_disk_broken: fn() -> bool,
 }
 
 impl Placement {
@@ -21,7 +24,25 @@ impl Placement {
         let shard = ownership.shard(&format!("{component}{PLACEMENT}"), Sharing::Clustered);
         shard.set_keys(vec![(0, component)]);
         let ownership = ownership.clone();
-        Placement { ownership, shard }
+        Placement {
+            ownership,
+            shard,
+            is_disk_broken: || storage_watch::is_broken_for(None),
+        }
+    }
+
+    /// Replaces the look at the process's volume, for a test with several members.
+    pub fn with_disk(self, is_disk_broken: fn() -> bool) -> Self {
+        Placement {
+            is_disk_broken,
+            ..self
+        }
+    }
+
+    /// Returns true if this member has given up its keys, and its disk still hangs or fails.
+    pub fn is_out_of_order(&self) -> bool {
+        let me = self.ownership.member().name();
+        (self.is_disk_broken)() && self.shard.core.lock().handover.is_unable(me)
     }
 
     /// Returns the owners of keys, without the members that cannot work.

@@ -35,8 +35,6 @@ const TICK: Duration = Duration::from_millis(200);
 /// The time after a change in which spans may still arrive for traces that have moved. All members see the change
 /// within it.
 const MOVING_TIME: Duration = Duration::from_secs(10);
-/// The longest wait for an answer of a member that counts as unable. Its disk may hang.
-const UNABLE_PATIENCE: Duration = Duration::from_secs(2);
 
 /// The first byte of a request: its content.
 const SPANS: u8 = 0;
@@ -108,20 +106,26 @@ pub fn input(
     if sharing == Sharing::Alone {
         return (owner, None);
     }
-    let shared = Shared::new(&context.ownership, context.id.clone(), owner);
+    let placement = Placement::new(&context.ownership, &context.id);
+    let shared = Shared::new(&context.ownership, context.id.clone(), owner, placement);
     (Arc::new(shared.clone()), Some(shared))
 }
 
 impl Shared {
     /// Shares the traces of a component. `owner` takes those of this member.
-    fn new(ownership: &Ownership, id: Arc<str>, owner: Arc<dyn Owner>) -> Self {
+    fn new(
+        ownership: &Ownership,
+        id: Arc<str>,
+        owner: Arc<dyn Owner>,
+        placement: Placement,
+    ) -> Self {
         let here = Arc::new(Here {
             id: id.clone(),
             owner,
             is_closed: AtomicBool::new(false),
             receiving: RwLock::default(),
             repeats: Repeats::default(),
-            placement: Placement::new(ownership, &id),
+            placement,
             metrics: SharingMetrics::default(),
         });
         let recipient = Arc::downgrade(&here);
@@ -150,7 +154,7 @@ impl Shared {
                 self.report_failures(before, &route);
             }
             if Instant::now() < until {
-                self.offer_moving(&route, None).await;
+                self.offer_moving(&route).await;
             }
         }
     }
@@ -185,15 +189,14 @@ impl Shared {
     /// traces to the next one. What nobody takes in that time stays here.
     pub async fn hand_over(&self) {
         let deadline = Instant::now() + MOVING_TIME / 2;
-        while !self.offer_moving(&self.route(), None).await && Instant::now() < deadline {
+        while !self.offer_moving(&self.route()).await && Instant::now() < deadline {
             tokio::time::sleep(TICK).await;
         }
         // A member that leaves owns no key, unless all others count as unable. They do for at least 10 s after their disks
         // work again, so they get one offer. Further ones would only delay the stop if the disks are still full.
         let is_leaving = self.ownership.leave_deadline().is_some();
         if is_leaving && self.route().owner(0).is_none() {
-            self.offer_moving(&self.relay.route(), Some(UNABLE_PATIENCE))
-                .await;
+            self.offer_moving(&self.relay.route()).await;
         }
     }
 
@@ -201,27 +204,21 @@ impl Shared {
         self.here.placement.route(&self.relay)
     }
 
-    /// Offers the traces of other members once. Returns true if all are taken. A member that does not answer within
-    /// `patience` gets no further message. It may still take that one later, and then both members have its traces.
-    async fn offer_moving(&self, route: &Route, patience: Option<Duration>) -> bool {
-        let (mut are_taken, mut silent) = (true, HashSet::new());
+    /// Offers the traces of other members once. Returns true if all are taken.
+    async fn offer_moving(&self, route: &Route) -> bool {
+        let mut are_taken = true;
         let moving = self.here.owner.take_moving(&|id| route.owner(id.key()));
         for moving in moving {
             let member = route.name(moving.member);
-            let mut is_taken = false;
-            if !silent.contains(member) {
-                let request = [&[MOVED][..], &moving.content].concat();
-                let sending = self.relay.send(member, &request);
-                match tokio::time::timeout(patience.unwrap_or(Duration::MAX), sending).await {
-                    Ok(Ok(())) => is_taken = true,
-                    Ok(Err(error)) => {
-                        tracing::debug!(component_id = &*self.here.id, member, %error, "traces stay here for now");
-                    }
-                    Err(_) => _ = silent.insert(member),
-                }
+            let sent = self
+                .relay
+                .send(member, &[&[MOVED][..], &moving.content].concat())
+                .await;
+            if let Err(error) = &sent {
+                tracing::debug!(component_id = &*self.here.id, member, %error, "traces stay here for now");
             }
-            are_taken &= is_taken;
-            self.here.owner.moved(moving, is_taken);
+            are_taken &= sent.is_ok();
+            self.here.owner.moved(moving, sent.is_ok());
         }
         are_taken
     }
@@ -387,6 +384,10 @@ impl Recipient for Here {
                     .received
                     .fetch_add(spans.items.into(), Ordering::Relaxed);
                 Ok(())
+            }
+            // A disk that hangs would delay the sender's stop.
+            Some(&MOVED) if self.placement.is_out_of_order() => {
+                Err("its disk does not work".to_owned())
             }
             Some(&MOVED) => {
                 let adopted = self.owner.adopt(content.slice(1..)).await;

@@ -66,6 +66,15 @@ struct Member {
 
 impl Member {
     async fn start(name: &str, join: Option<&Member>, stop: &CancellationToken) -> Member {
+        Member::start_with_disk(name, join, stop, || false).await
+    }
+
+    async fn start_with_disk(
+        name: &str,
+        join: Option<&Member>,
+        stop: &CancellationToken,
+        is_disk_broken: fn() -> bool,
+    ) -> Member {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let join_addresses = join.map(|member| member.ownership.peers()[0].address.clone());
@@ -104,7 +113,13 @@ impl Member {
             Default::default(),
             AtomicBool::new(false),
         ));
-        let shared = Shared::new(&ownership, "component".into(), test_owner.clone());
+        let placement = Placement::new(&ownership, "component").with_disk(is_disk_broken);
+        let shared = Shared::new(
+            &ownership,
+            "component".into(),
+            test_owner.clone(),
+            placement,
+        );
         ownership.activate().await;
         Member {
             ownership,
@@ -238,7 +253,7 @@ async fn a_message_that_is_sent_again_because_one_owner_had_no_room_doubles_no_s
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn traces_leave_a_member_that_refuses_them_only_if_its_disk_is_the_reason() {
     let stop = CancellationToken::new();
-    let (one, two, _following) = pair_whose_second_refuses(&stop).await;
+    let (one, two, _following) = pair_whose_second_refuses(&stop, || false).await;
     // Work moves after refusals of 3 s.
     assert!(!are_spans_taken_within(&one, Duration::from_secs(6)).await);
 
@@ -250,8 +265,10 @@ async fn traces_leave_a_member_that_refuses_them_only_if_its_disk_is_the_reason(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_counts_as_unable_gets_traces_only_from_the_last_other_one_that_leaves() {
+    static HANGS: AtomicBool = AtomicBool::new(false);
     let stop = CancellationToken::new();
-    let (one, two, following) = pair_whose_second_refuses(&stop).await;
+    let hangs = || HANGS.load(Ordering::Relaxed);
+    let (one, two, following) = pair_whose_second_refuses(&stop, hangs).await;
     two.ownership.set_storage_probe(|| false);
     assert!(are_spans_taken_within(&one, PATIENCE).await);
 
@@ -264,17 +281,18 @@ async fn a_member_that_counts_as_unable_gets_traces_only_from_the_last_other_one
     one.shared.hand_over().await;
     assert_eq!((one.load(), two.load()), (TRACES, 0));
     let hanging = two.test_owner.1.write().await;
+    HANGS.store(true, Ordering::Relaxed);
     let handing_over = tokio::time::timeout(PATIENCE, one.shared.hand_over());
     handing_over.await.expect("the stop goes on");
     assert_eq!((one.load(), two.load()), (TRACES, 0));
-    drop(hanging);
 
+    // A disk that is only slow gets its time, and only one member has the traces afterwards.
+    HANGS.store(false, Ordering::Relaxed);
     two.test_owner.2.store(false, Ordering::Relaxed);
-    // The answer can be too late on a slow machine.
-    let deadline = Instant::now() + PATIENCE;
-    while one.load() > 0 && Instant::now() < deadline {
-        one.shared.hand_over().await;
-    }
+    tokio::join!(one.shared.hand_over(), async {
+        tokio::time::sleep(Duration::from_secs(3)).await;
+        drop(hanging);
+    });
     assert_eq!((one.load(), two.load()), (0, TRACES));
     stop.cancel();
 }
@@ -290,9 +308,12 @@ async fn begin_to_leave(member: &Member, mut following: JoinSet<()>) {
 }
 
 /// Starts two members that follow the changes of their cluster. The second one refuses all spans.
-async fn pair_whose_second_refuses(stop: &CancellationToken) -> (Member, Member, JoinSet<()>) {
+async fn pair_whose_second_refuses(
+    stop: &CancellationToken,
+    is_disk_broken: fn() -> bool,
+) -> (Member, Member, JoinSet<()>) {
     let one = Member::start("one", None, stop).await;
-    let two = Member::start("two", Some(&one), stop).await;
+    let two = Member::start_with_disk("two", Some(&one), stop, is_disk_broken).await;
     see_each_other(&[&one, &two]).await;
     let mut following = JoinSet::new();
     for member in [&one, &two] {
