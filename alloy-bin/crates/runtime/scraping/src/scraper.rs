@@ -487,8 +487,10 @@ impl Scraper {
             other => other,
         };
         let before = Before { done_ms, ..before };
+        let identity = self.current().table.entry(key).map(|entry| entry.identity);
         let running = RunningTarget {
             run: scrape_loop.start(setup, before),
+            identity,
             spec,
             way,
             falls_back: fallback.is_some(),
@@ -695,6 +697,8 @@ fn open_slots(storage: &Path) -> anyhow::Result<Arc<SlotFile>> {
 /// A target that this member scrapes.
 struct RunningTarget {
     run: Run,
+    /// See [`Entry::identity`](listed::Entry::identity).
+    identity: Option<u64>,
     spec: Arc<Spec>,
     way: Arc<Way>,
     falls_back: bool,

@@ -403,6 +403,40 @@ async fn the_series_that_other_settings_rename_end_and_new_receivers_get_what_fo
 }
 
 #[tokio::test]
+async fn a_change_of_excluded_labels_ends_only_the_series_of_a_target_that_it_merges_with_another()
+{
+    let mut world = World::new(1).await;
+    let mut twin = world.targets.target(0);
+    twin.0.insert("instance".to_owned(), "target-1".to_owned());
+    world.discover(&[0], Some(twin));
+    world
+        .wait_for("both are up", |all| is_up(all, 0, 2) && is_up(all, 1, 2))
+        .await;
+    world
+        .reload(
+            "a",
+            "clustering {\nenabled = false\nexcluded_labels = [\"instance\"]\n}",
+        )
+        .await;
+    let seen = world.shared.samples.borrow().len();
+    let goes_on = |all: &[Seen]| (0..2).find(|target| is_up(&all[seen..], *target, 4));
+    world
+        .wait_for("one goes on", |all| goes_on(all).is_some())
+        .await;
+    let kept = goes_on(&world.shared.samples.borrow()).unwrap();
+    world
+        .wait_for("the other ends", |all| ended(all, 1 - kept).count() >= 8)
+        .await;
+
+    world.reload("a", "").await;
+    let seen = world.shared.samples.borrow().len();
+    let are_up = |all: &[Seen]| (0..2).all(|target| is_up(&all[seen..], target, 3));
+    world.wait_for("both are up again", are_up).await;
+    assert_eq!(world.ended(kept), BTreeSet::new());
+    world.stop().await;
+}
+
+#[tokio::test]
 async fn the_series_of_a_block_that_a_reload_removes_end() {
     let mut world = World::new(2).await;
     world.discover(&[0, 1], None);

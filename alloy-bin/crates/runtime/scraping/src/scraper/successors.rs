@@ -1,5 +1,5 @@
 //! Lets a new target go on with the series of a removed one that has the same labels, as when a pod comes back with
-//! another address. The old target stops first, and its series get no staleness markers.
+//! another address, or when `excluded_labels` changes its key. The old target stops first, and its series get no staleness markers.
 
 use std::collections::HashMap;
 
@@ -22,26 +22,30 @@ impl Successors {
         touched: &HashMap<u64, bool>,
         targets: &mut HashMap<u64, RunningTarget>,
     ) {
-        let mut added = HashMap::new();
+        let (mut by_lane, mut by_identity) = (HashMap::new(), HashMap::new());
         let mut removed = Vec::new();
         for (key, was_listed) in touched {
-            let lane = scraper.current().table.entry(*key).map(|entry| entry.lane);
-            match lane {
+            match scraper.current().table.entry(*key) {
                 Some(_) if *was_listed => {}
-                Some(lane) => _ = added.insert(lane, *key),
+                Some(entry) => {
+                    by_lane.insert(entry.lane, *key);
+                    by_identity.insert(entry.identity, entry.lane);
+                }
                 None => {
                     self.waiting.remove(key);
-                    removed.extend(
-                        targets
-                            .get(key)
-                            .map(|running| (*key, running.spec.labels.lane())),
-                    );
+                    removed.extend(targets.get(key).map(|running| (*key, running)));
                 }
             }
         }
         let replaced: Vec<(u64, u64)> = removed
             .into_iter()
-            .filter_map(|(key, lane)| Some((key, added.remove(&lane)?)))
+            .filter_map(|(key, running)| {
+                // The lane leaves out the excluded labels, so it changes with them. Sums need the end of the old key.
+                let identity = running.identity.filter(|_| running.reducer.is_none());
+                let lane = identity.and_then(|identity| by_identity.get(&identity).copied());
+                let lane = lane.unwrap_or(running.spec.labels.lane());
+                Some((key, by_lane.remove(&lane)?))
+            })
             .collect();
         for (key, _) in &replaced {
             targets[key].run.stop();
