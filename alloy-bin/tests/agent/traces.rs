@@ -1,5 +1,5 @@
 //! Spans through `otelcol.exporter.loadbalancing` to two receivers, and from a client of Jaeger, to `otelcol.exporter.file`;
-//! and the WAL of tail sampling after a restart with less memory.
+//! and the WAL of tail sampling at a stop, and after a restart with less memory.
 #![cfg(feature = "otelcol")]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -230,4 +230,47 @@ fn a_log_with_more_traces_than_fit_into_memory_is_read_within_the_limit_and_lose
     let text = std::fs::read_to_string(&file).expect("the file");
     assert_eq!(text.matches("traceId").count() as u64, TRACES + 1);
     assert_eq!(read(&file).len() as u64, TRACES + 1);
+}
+
+#[test]
+fn the_last_line_counts_the_shared_traces_that_stay_without_a_decision() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let addresses = free_addresses(2).expect("free ports");
+    let config = folder.path().join("config.alloy");
+    let text = format!(
+        r#"otelcol.receiver.otlp "in" {{; http {{; endpoint = "{}"; }}; output {{; traces = [otelcol.processor.tail_sampling.a.input]; }}; }}
+        otelcol.processor.tail_sampling "a" {{; decision_wait = "1h"; clustering {{; enabled = true; }}; output {{ }}
+        policy {{; name = "a"; type = "status_code"; status_code {{; status_codes = ["ERROR"]; }}; }}; }}"#,
+        addresses[1]
+    );
+    std::fs::write(&config, text.replace("; ", "\n")).expect("a writable folder");
+    let flags = Flags {
+        config,
+        folder: folder.path().to_owned(),
+        name: "agent",
+        address: addresses[0],
+        join: &addresses[..1],
+    };
+    let start = Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags);
+    let mut agent = Process::start(start).expect("it starts");
+    // The policy samples the traces at the second stop, because they have got an error.
+    for (code, last_words) in [(0, "undelivered_records=3 "), (2, "msg=stopped")] {
+        until("it is ready", [&agent], || agent.is_ready());
+        for trace in 1..=3 {
+            let body = format!(
+                r#"{{"resourceSpans":[{{"scopeSpans":[{{"spans":[{{"traceId":"{trace:032x}","status":{{"code":{code}}}}}]}}]}}]}}"#
+            );
+            let status = post(
+                addresses[1],
+                "/v1/traces",
+                "application/json",
+                body.as_bytes(),
+            );
+            assert_eq!(status, "200");
+        }
+        agent.terminate(PATIENCE).expect("it ends");
+        let last = agent.last_words(1);
+        assert!(last.contains(last_words), "{last}");
+        agent.start_again().expect("it has ended");
+    }
 }

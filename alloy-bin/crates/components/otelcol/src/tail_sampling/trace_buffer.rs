@@ -21,7 +21,7 @@ use alloy_component::{Attempt, ConsumeError, Consumer, Context, Health, Reason, 
 use alloy_delivery::{Journal, Staged};
 use alloy_formats::telemetry::{OtlpBatch, Page, Signal};
 use alloy_ottl::{ErrorMode, Fault, Report};
-use alloy_ownership::Sharing;
+use alloy_ownership::{Ownership, Sharing};
 use alloy_system::internal::StateShare;
 use alloy_traces::{
     Kept, Moving, Owner, Record, Shared, TailSampler, TraceId, WasOwner, read_moved,
@@ -62,6 +62,7 @@ pub(crate) struct TraceBuffer {
     complaints: Complaints,
     health: Health,
     removal: Removal,
+    ownership: Ownership,
     /// Notified when there may be room again.
     room: Notify,
     /// Notified when a sampled trace may be there.
@@ -199,6 +200,7 @@ impl TraceBuffer {
             journal,
             health: context.health.clone(),
             removal: context.removal.clone(),
+            ownership: context.ownership.clone(),
             room: Notify::new(),
             sampled: Notify::new(),
             replayed,
@@ -263,9 +265,19 @@ impl TraceBuffer {
         };
         // The log keeps the decisions and the refused traces for the next start, because they are still held when it
         // is closed.
-        let (_decisions, _refused) = tokio::join!(deciding, self.pass_on(&finished));
+        let (_decisions, refused) = tokio::join!(deciding, self.pass_on(&finished));
         self.tidy();
         self.journal.close().await;
+        // Without a cluster, each stop leaves undecided traces, and no other agent has their later spans.
+        let undecided = shared.map_or(0, |_| self.state().sampler.load().0 as u64);
+        self.count_left_behind(undecided + u64::from(refused.is_some()));
+    }
+
+    /// Adds to the records that the agent's last line counts, which tells users whether they can delete the volume.
+    fn count_left_behind(&self, records: u64) {
+        if records > 0 && self.ownership.leave_deadline().is_some() {
+            self.ownership.finish_logs(std::future::ready(records));
+        }
     }
 
     /// Ends the work on the traces under decision. If the agent may start again, the result holds the record with the
