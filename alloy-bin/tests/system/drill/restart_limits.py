@@ -26,6 +26,7 @@ def restart_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         yield from backlog_of_last_starter(hit, timeline)
         yield from unreported_backlog(hit, timeline)
         yield from backlog_on_lost_volume(hit, timeline)
+        yield from traces_of_member_that_is_cut_off(hit, timeline)
 
 
 def traces_of_earlier_kills(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
@@ -86,6 +87,17 @@ def backlog_on_lost_volume(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
     for harm, pause_s in ((Harm.COUNT_LOST, SPAN_S), (Harm.DELTA_LOST, DELTA_S)):
         begin = outage.begin - LAST_S
         yield grant(cause, harm, items_in(end - begin, pause_s), begin, end)
+
+
+def traces_of_member_that_is_cut_off(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """A member is cut off for its whole stop, and loses its volume. It can pass on none of the traces that it had at the cut."""
+    if not own(hit, timeline.during(hit.begin, hit.end, "volume lost")):
+        return
+    for cut in own(hit, timeline.during(hit.begin, hit.begin, "cut off")):
+        if cut.end >= end_of_process(hit, timeline):
+            begin, end = cut.begin - DECISION_WAIT_S - 1, cut.begin + FLIGHT_S
+            for harm in (Harm.SPAN_LOST, Harm.TRACE_INCOMPLETE):
+                yield grant(hit.cause(table.NO_COPY), harm, TRACES, begin, end)
 
 
 def outage_of_lost_volume(hit: Hit, timeline: Timeline) -> Hit | None:
