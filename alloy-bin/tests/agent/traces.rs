@@ -233,44 +233,55 @@ fn a_log_with_more_traces_than_fit_into_memory_is_read_within_the_limit_and_lose
 }
 
 #[test]
-fn the_last_line_counts_the_shared_traces_that_stay_without_a_decision() {
+fn the_last_line_counts_undecided_traces_only_if_another_member_stays_without_them() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let addresses = free_addresses(2).expect("free ports");
-    let config = folder.path().join("config.alloy");
-    let text = format!(
+    let addresses = free_addresses(3).expect("free ports");
+    let start = |name, address, text: &str| {
+        let config = folder.path().join(format!("{name}.alloy"));
+        std::fs::write(&config, text.replace("; ", "\n")).expect("a writable folder");
+        let flags = Flags {
+            config,
+            folder: folder.path().to_owned(),
+            name,
+            address,
+            join: &addresses[..1],
+        };
+        let start = Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags);
+        let agent = Process::start(start).expect("it starts");
+        until("it is ready", [&agent], || agent.is_ready());
+        agent
+    };
+    let sampling = format!(
         r#"otelcol.receiver.otlp "in" {{; http {{; endpoint = "{}"; }}; output {{; traces = [otelcol.processor.tail_sampling.a.input]; }}; }}
         otelcol.processor.tail_sampling "a" {{; decision_wait = "1h"; clustering {{; enabled = true; }}; output {{ }}
         policy {{; name = "a"; type = "status_code"; status_code {{; status_codes = ["ERROR"]; }}; }}; }}"#,
-        addresses[1]
+        addresses[2]
     );
-    std::fs::write(&config, text.replace("; ", "\n")).expect("a writable folder");
-    let flags = Flags {
-        config,
-        folder: folder.path().to_owned(),
-        name: "agent",
-        address: addresses[0],
-        join: &addresses[..1],
-    };
-    let start = Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags);
-    let mut agent = Process::start(start).expect("it starts");
-    // The policy samples the traces at the second stop, because they have got an error.
-    for (code, last_words) in [(0, "undelivered_records=3 "), (2, "msg=stopped")] {
-        until("it is ready", [&agent], || agent.is_ready());
-        for trace in 1..=3 {
-            let body = format!(
-                r#"{{"resourceSpans":[{{"scopeSpans":[{{"spans":[{{"traceId":"{trace:032x}","status":{{"code":{code}}}}}]}}]}}]}}"#
-            );
-            let status = post(
-                addresses[1],
-                "/v1/traces",
-                "application/json",
-                body.as_bytes(),
-            );
-            assert_eq!(status, "200");
-        }
-        agent.terminate(PATIENCE).expect("it ends");
-        let last = agent.last_words(1);
-        assert!(last.contains(last_words), "{last}");
-        agent.start_again().expect("it has ended");
+    let mut agent = start("one", addresses[0], &sampling);
+    for trace in 1..=3 {
+        let body = format!(
+            r#"{{"resourceSpans":[{{"scopeSpans":[{{"spans":[{{"traceId":"{trace:032x}"}}]}}]}}]}}"#
+        );
+        let status = post(
+            addresses[2],
+            "/v1/traces",
+            "application/json",
+            body.as_bytes(),
+        );
+        assert_eq!(status, "200");
     }
+    agent.terminate(PATIENCE).expect("it ends");
+    let last = agent.last_words(1);
+    assert!(last.ends_with("msg=stopped"), "{last}");
+
+    let mut agent = start("one", addresses[0], &sampling);
+    // This member lacks the component, so it cannot take the traces.
+    let _other = start("two", addresses[1], "");
+    until("they meet", [&agent], || {
+        let peers = agent.get("/api/v0/cluster/members");
+        peers.is_ok_and(|peers| peers.contains("\"two\""))
+    });
+    agent.terminate(PATIENCE).expect("it ends");
+    let last = agent.last_words(1);
+    assert!(last.contains("undelivered_records=3 "), "{last}");
 }

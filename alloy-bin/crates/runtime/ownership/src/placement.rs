@@ -2,6 +2,7 @@
 //!
 //! The component has a handover with a single key, through which its members tell each other their ability.
 
+use alloy_cluster::{Member, Phase};
 use alloy_system::internal::storage_watch;
 
 use crate::member::shard::{Shard, Turn};
@@ -43,6 +44,16 @@ impl Placement {
     pub fn is_out_of_order(&self) -> bool {
         let me = self.ownership.member().name();
         (self.is_disk_broken)() && self.shard.core.lock().handover.is_unable(me)
+    }
+
+    /// Returns true if another member stays in the cluster, or may do so out of this one's reach.
+    pub fn may_another_stay(&self) -> bool {
+        let (view, me) = (
+            self.ownership.member().view(),
+            self.ownership.member().name(),
+        );
+        let stays = |member: &Member| member.node.name != *me && member.phase != Phase::Leaving;
+        view.members().iter().any(stays) || self.shard.keeper().cut_off_since().is_some()
     }
 
     /// Returns the owners of keys, without the members that cannot work.

@@ -200,6 +200,12 @@ impl Shared {
         }
     }
 
+    /// Returns true if another member may go on with the traces of this one.
+    #[doc(hidden)]
+    pub fn may_another_stay(&self) -> bool {
+        self.here.placement.may_another_stay()
+    }
+
     fn route(&self) -> Route {
         self.here.placement.route(&self.relay)
     }

@@ -268,7 +268,8 @@ impl TraceBuffer {
         let (_decisions, refused) = tokio::join!(deciding, self.pass_on(&finished));
         self.tidy();
         self.journal.close().await;
-        // Without a cluster, each stop leaves undecided traces, and no other agent has their later spans.
+        // No policy samples the undecided traces yet. So they matter only if another member gets their later spans.
+        let shared = shared.filter(|shared| shared.may_another_stay());
         let undecided = shared.map_or(0, |_| self.state().sampler.load().0 as u64);
         self.count_left_behind(undecided + u64::from(refused.is_some()));
     }
