@@ -79,6 +79,10 @@ impl Component {
         self.root.as_deref()
     }
 
+    pub(super) fn is_removed(&self) -> bool {
+        self.state.removal.is_announced()
+    }
+
     pub(super) fn built(&self) -> SystemTime {
         self.built
     }

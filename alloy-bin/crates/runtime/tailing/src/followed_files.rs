@@ -47,6 +47,8 @@ use turns::Turns;
 /// The interval at which changed bookmarks are saved. A power loss costs at most the lines that
 /// were read since the last save.
 const SAVE_EVERY: Duration = Duration::from_secs(1);
+/// The longest time for which a stop reads on. Running scrapes get the same time.
+const LAST_READ_MAX: Duration = Duration::from_secs(1);
 
 /// The files of a component.
 pub struct FollowedFiles {
@@ -186,6 +188,9 @@ async fn drive(
                 save_at = Instant::now() + SAVE_EVERY;
             }
         }
+    }
+    if stop.is_cancelled() && !component.is_removed() {
+        _ = tokio::time::timeout(LAST_READ_MAX, driver.read_last_lines(&turns)).await;
     }
     driver.stop(turns).await;
 }
@@ -540,6 +545,17 @@ impl Driver {
                     followed_s: now_s(),
                 },
             );
+        }
+    }
+
+    /// Reads what was written since the last check. The files may be deleted with the agent's pod.
+    async fn read_last_lines(&mut self, turns: &impl Turns) {
+        let now = Instant::now();
+        self.pool.look_at_all(now);
+        while !self.pool.is_caught_up(now) {
+            if let Some(report) = self.pool.work().await {
+                self.handle_report(report, turns);
+            }
         }
     }
 

@@ -338,25 +338,33 @@ impl Pool {
     /// Works until there is something to report. Cancelling it is safe.
     pub(crate) async fn next_report(&mut self) -> Report {
         loop {
-            self.start_readers();
-            // Events of a file come before the event that it has stopped.
-            if self.events.is_empty()
-                && let Some(event) = self.stopped.pop_front()
-            {
-                return Report::Event(event);
-            }
-            let is_sweeping = self.sweep.is_some();
-            let next_sweep = self.next_sweep();
-            tokio::select! {
-                biased;
-                // The pool itself holds a sender, so `recv` never returns `None`.
-                Some(report) = self.events.recv() => return report,
-                Some(done) = self.readers.join_next() => self.handle_done(finished(done)),
-                seen = join(&mut self.sweep), if is_sweeping => self.handle_sweep(seen),
-                changed = changed(&mut self.watches) => self.handle_changed(changed),
-                () = sleep_until(next_sweep), if !is_sweeping => self.start_sweep(),
+            if let Some(report) = self.work().await {
+                return report;
             }
         }
+    }
+
+    /// Works until a reader or a sweep has ended, or there is something to report. Cancelling it is safe.
+    pub(crate) async fn work(&mut self) -> Option<Report> {
+        self.start_readers();
+        // Events of a file come before the event that it has stopped.
+        if self.events.is_empty()
+            && let Some(event) = self.stopped.pop_front()
+        {
+            return Some(Report::Event(event));
+        }
+        let is_sweeping = self.sweep.is_some();
+        let next_sweep = self.next_sweep();
+        tokio::select! {
+            biased;
+            // The pool itself holds a sender, so `recv` never returns `None`.
+            Some(report) = self.events.recv() => return Some(report),
+            Some(done) = self.readers.join_next() => self.handle_done(finished(done)),
+            seen = join(&mut self.sweep), if is_sweeping => self.handle_sweep(seen),
+            changed = changed(&mut self.watches) => self.handle_changed(changed),
+            () = sleep_until(next_sweep), if !is_sweeping => self.start_sweep(),
+        }
+        None
     }
 
     /// Returns a report that a reader has sent already.

@@ -379,6 +379,36 @@ async fn every_line_comes_once_over_rotations_and_restarts() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stop_reads_the_last_lines_but_does_not_wait_long_for_room() {
+    let world = World::new(&["app.log", "late.log"]);
+    world.append("app.log", "1\n");
+    let first = world.run();
+    world.receiver.wait_for(1).await;
+    world.append("app.log", "2\n");
+    let begin = tokio::time::Instant::now();
+    first.stop().await;
+    assert!(begin.elapsed() < LAST_READ_MAX / 10);
+    world.assert_lines(1..=2);
+
+    let second = world.run();
+    pass(1).await;
+    world.append("late.log", "3\n");
+    second.stop().await;
+    world.assert_lines(1..=3);
+
+    let third = world.run();
+    pass(1).await;
+    world.receiver.is_full.store(true, Relaxed);
+    world.append("late.log", "4\n");
+    third.stop().await;
+    world.receiver.is_full.store(false, Relaxed);
+    let fourth = world.run();
+    world.receiver.wait_for(4).await;
+    fourth.stop().await;
+    world.assert_lines(1..=4);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_receiver_without_room_stops_reading_and_loses_nothing() {
     let world = World::new(&["app.log"]);
     world.receiver.is_full.store(true, Relaxed);

@@ -33,6 +33,24 @@ impl Pool {
         Some(self.sweep_at.max(due))
     }
 
+    /// Makes all files due, except those that wait for the initial delay.
+    pub(crate) fn look_at_all(&mut self, now: Instant) {
+        let is_delayed = !self.shared.options.initial_delay.is_zero();
+        let keys = self.files.iter().filter_map(|(key, file)| {
+            (!is_delayed || file.tail.as_ref()?.position().is_some()).then_some(*key)
+        });
+        for key in Vec::from_iter(keys) {
+            self.look_at(key, now);
+        }
+        self.sweep_at = now;
+    }
+
+    /// Returns true if all files that were due at that time are read to their ends.
+    pub(crate) fn is_caught_up(&self, due_at: Instant) -> bool {
+        let is_idle = self.sweep.is_none() && self.ready.is_empty() && self.readers.is_empty();
+        is_idle && self.due.first().is_none_or(|(due, _)| *due > due_at)
+    }
+
     pub(super) fn start_sweep(&mut self) {
         let now = Instant::now();
         let PoolOptions {
