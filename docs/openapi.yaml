@@ -10,7 +10,7 @@ servers: [{ url: "http://127.0.0.1:12345" }]
 paths:
   /-/ready:
     get:
-      summary: Returns 200 when the configuration runs and the agent takes its share of the targets, unless its work is stuck.
+      summary: Returns 200 when the configuration runs, its receivers have tried to open their ports, and the agent takes its share of the targets, unless its work is stuck.
       responses:
         "200": { $ref: "#/components/responses/Text" }
         "503": { $ref: "#/components/responses/Text" }

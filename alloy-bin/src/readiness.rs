@@ -1,11 +1,12 @@
 //! The agent is ready, and takes its share of the keys, when it has a configuration that it may run and its discovery has
-//! answered.
+//! answered. Readiness also waits until its receivers have tried to open their ports.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use alloy_server::State;
+use alloy_server::internal::ports_tried;
 use alloy_system::spawn;
 use tokio::sync::watch;
 
@@ -14,6 +15,8 @@ use crate::service_manager::ServiceManager;
 /// The longest time that a member of a cluster waits for the first answer of its discovery. During an outage of the
 /// discovery, a rolling restart replaces one member in this time, and the remaining ones collect its share.
 const DISCOVERY_PATIENCE: Duration = Duration::from_secs(5 * 60);
+/// The longest wait for the ports of receivers. The lookup of a host name can hang.
+const PORT_PATIENCE: Duration = Duration::from_secs(10);
 
 /// Makes the agent ready, and not ready for as long as a staged rollout suspends it. Returns when the graph is gone.
 pub(crate) async fn follow(
@@ -33,6 +36,7 @@ pub(crate) async fn follow(
             ownership.wait_for_discovery(DISCOVERY_PATIENCE).await;
             ownership.activate().await;
             ownership.wait_while_alone().await;
+            _ = tokio::time::timeout(PORT_PATIENCE, ports_tried()).await;
             state.ready.store(true, Ordering::Relaxed);
             manager.tell("READY=1");
             watchdog.get_or_insert_with(|| spawn(manager.clone().watchdog()));

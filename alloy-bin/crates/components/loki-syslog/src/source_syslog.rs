@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 use alloy_component::{Component, Context, ExportType, Fanout};
 use alloy_formats::telemetry::{Collect, Page, write_metrics};
 use alloy_server::Tls;
+use alloy_server::internal::Opening;
 use alloy_server::sockets::{listen_tcp, listen_udp};
 
 use crate::arguments::{Listener, Protocol, Socket};
@@ -28,6 +29,7 @@ const RETRY: std::ops::Range<Duration> = Duration::from_millis(250)..Duration::f
 pub struct SourceSyslog {
     intake: Arc<Intake>,
     sockets: Vec<(Socket, Option<Arc<Tls>>)>,
+    openings: Vec<Arc<Opening>>,
     /// The open ports, by the index of their listener.
     open: Arc<Mutex<Vec<Option<SocketAddr>>>>,
     /// The listeners whose port cannot be opened.
@@ -60,6 +62,7 @@ impl Component for SourceSyslog {
         let open = Arc::new(Mutex::new(vec![None; sockets.len()]));
         Ok(SourceSyslog {
             intake: Arc::new(Intake::new(id, health.clone(), now)),
+            openings: sockets.iter().map(|_| Opening::begin().into()).collect(),
             sockets,
             open,
             health,
@@ -77,6 +80,7 @@ impl Component for SourceSyslog {
             };
             listeners.spawn(alloy_system::essential(listen(
                 Arc::new(port),
+                self.openings[index].clone(),
                 self.open.clone(),
                 self.health.clone(),
                 stop.clone(),
@@ -145,6 +149,7 @@ fn taken_apart(
 /// retries until the port is free.
 async fn listen(
     port: Arc<Port>,
+    opening: Arc<Opening>,
     open: Arc<Mutex<Vec<Option<SocketAddr>>>>,
     health: alloy_component::Health,
     stop: CancellationToken,
@@ -164,6 +169,7 @@ async fn listen(
             Protocol::Tcp => listen_tcp(address).await.map(|tcp| (Some(tcp), None)),
             Protocol::Udp => listen_udp(address).await.map(|udp| (None, Some(udp))),
         };
+        opening.end();
         match opened {
             Ok((Some(tcp), _)) => {
                 note(tcp.local_addr());

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+pub use crate::opening::{Opening, ports_tried};
 pub use crate::other_sites::refuse_other_sites;
 pub use crate::probes::leave_work_to;
 pub use crate::tls_faults::refuse_tls;

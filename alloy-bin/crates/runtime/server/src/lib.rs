@@ -5,6 +5,7 @@
 //! | `listener.rs` | accepts connections, and passes on those that are not HTTP |
 //! | `tls_faults.rs` | reports failed handshakes, and clients that disagree about using TLS |
 //! | `sockets.rs` | opens the sockets of all listeners, for IPv4 and IPv6 |
+//! | `opening.rs` | the ports for which readiness waits |
 //! | `port.rs` | the ports of components that receive data |
 //! | `datagrams.rs` | the kernel's buffer of a UDP port |
 //! | `receiver.rs` | the shell of components to which senders push data |
@@ -44,6 +45,7 @@ mod intake;
 #[doc(hidden)]
 pub mod internal;
 mod listener;
+mod opening;
 mod other_sites;
 mod passwords;
 mod port;

@@ -8,6 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::front::{Front, Protection};
 use super::listener::{Limits, Listener};
+use super::opening::Opening;
 use super::settings::HttpBlock;
 use alloy_component::Health;
 use alloy_config::{Body, Decode};
@@ -128,6 +129,7 @@ pub struct Port {
     health: Health,
     listen: Listen,
     front: Arc<Front>,
+    opening: Opening,
 }
 
 impl Port {
@@ -138,6 +140,7 @@ impl Port {
             health,
             listen,
             front: Arc::new(Front::new(protection)),
+            opening: Opening::begin(),
         }
     }
 
@@ -173,6 +176,7 @@ impl Port {
             match listen.bind().await {
                 Ok(listener) => return self.serve_on(listener, router, stop).await,
                 Err(error) => {
+                    self.opening.end();
                     let (host, port, error) = (&listen.host, listen.port, format!("{error:#}"));
                     health.unhealthy(format!("cannot listen on {host}:{port}: {error}"));
                     tracing::warn!(
@@ -191,6 +195,7 @@ impl Port {
 
     /// Serves requests on a port that is open already.
     pub async fn serve_on(&self, listener: Listener, router: Router, stop: CancellationToken) {
+        self.opening.end();
         self.health.ok();
         self.announce(&listener);
         let listener = listener.limited(self.listen.limits.clone());
@@ -214,6 +219,31 @@ impl Port {
             );
         } else {
             tracing::info!(component_id, address, "waiting for data");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use tokio::time::timeout;
+
+    use super::*;
+    use crate::opening::ports_tried;
+
+    #[tokio::test]
+    async fn readiness_waits_for_each_port_until_it_is_open_or_has_been_found_taken() {
+        let other_program = TcpListener::bind("127.0.0.1:0").unwrap();
+        for number in [0, other_program.local_addr().unwrap().port()] {
+            let listen = Listen::new("127.0.0.1".into(), number, Limits::default());
+            let port = Port::new("a".into(), Health::default(), listen, Protection::default());
+            let early = timeout(Duration::from_millis(50), ports_tried()).await;
+            assert!(early.is_err(), "port {number}");
+            tokio::select! {
+                () = port.serve(Router::new(), CancellationToken::new()) => panic!("nothing has stopped it"),
+                tried = timeout(Duration::from_secs(60), ports_tried()) => tried.expect("the wait ends"),
+            }
         }
     }
 }

@@ -104,6 +104,7 @@ impl Running {
             now,
         ));
         let component = Arc::new(SourceSyslog {
+            openings: sockets.iter().map(|_| Opening::begin().into()).collect(),
             intake,
             sockets,
             open,
