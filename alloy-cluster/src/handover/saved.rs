@@ -22,7 +22,8 @@ use crate::timeouts::ABSENCE_TIMEOUT;
 pub(super) const SAVED_VERSION: u8 = 3;
 /// Interval at which a waiting node tells the members whom it expects.
 const TELL_INTERVAL: Duration = Duration::from_secs(1);
-/// The shortest rest of a wait, also after a member has come. In this time the members say whom they expect, and whether the cluster has kept running.
+/// The time for which a wait from before a restart lasts at least, after the start and after each member that joins. That
+/// member may expect further ones, or know that the cluster has kept running.
 const WAIT_MIN: Duration = Duration::from_secs(2);
 
 /// This value says whether the states in the cluster descend from those on the disks.
@@ -186,11 +187,10 @@ impl Restart {
 
     /// Ends the wait if its time is over.
     pub(super) fn expire(&mut self, now: Instant, members: &Members) -> Wait {
-        let ends = self
-            .awaited(members)
-            .map(|name| self.earlier_waits.get(name));
-        let are_waits_over = ends.map(|end| end.is_some_and(|end| *end <= now)).min();
-        if self.until.is_some_and(|until| until <= now) || are_waits_over == Some(true) {
+        let is_over = |name| self.earlier_waits.get(name).is_some_and(|end| *end <= now);
+        let is_one_missing = self.awaited(members).next().is_some();
+        let are_waits_over = is_one_missing && self.awaited(members).all(is_over);
+        if self.until.is_some_and(|until| until <= now) || are_waits_over {
             return self.establish(members);
         }
         Wait::Unchanged

@@ -111,8 +111,8 @@ impl Copies {
             self.remove(context, id);
             return context.send(&from.name, &Message::Stored { id, sequence });
         }
-        // A member that stays may soon open its logs again. The owner repeats the batch, but would not ask again for a
-        // while after a refusal. So it is refused only if it can go to another member.
+        // A suspended member may soon take copies again. If it is the only possible holder, it does not answer: the owner
+        // repeats an unanswered batch, but asks no member again for 15 s after a refusal.
         if room.is_handing_over
             && batch.intent == Intent::Keep
             && !context.is_leaving(&context.me)
