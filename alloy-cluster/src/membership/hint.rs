@@ -63,6 +63,15 @@ impl Hint {
         waited.map(|(name, seconds)| (name, Duration::from_secs((*seconds).into())))
     }
 
+    /// Returns the hint with its members alone. Its bytes are those that version 0.5.0 writes.
+    #[doc(hidden)]
+    pub fn without_waits(&self) -> Self {
+        Hint {
+            members: self.members.clone(),
+            waited: BTreeMap::new(),
+        }
+    }
+
     /// Returns the hint as bytes that [`decode`](Hint::decode) can read, in this version and in
     /// later ones.
     pub fn encode(&self) -> Bytes {

@@ -1,7 +1,11 @@
 //! The members that this node saw last, saved for the next start: a node that finds none of them
 //! then waits before it takes over all keys.
+//!
+//! While the node waits for the saved states of a member, a second file has the same members and the times of these waits.
+//! Version 0.5.0 would take a list with these times for damaged.
 
 use std::collections::BTreeSet;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use alloy_cluster::{Hint, Membership, NodeName};
@@ -21,12 +25,12 @@ impl LastView {
     /// Reads the file. The result has no members if the file is missing or damaged.
     pub(crate) fn read(&self) -> Hint {
         let effect = "this start does not wait for the members of the last run";
-        let decode = |bytes: Vec<u8>| {
-            // Damaged bytes give a hint without members, or one with too few of them.
-            Some(Hint::decode(&bytes)).filter(|hint| hint.encode() == bytes)
-        };
-        let hint = storage::load(&self.path, effect, decode);
-        hint.ok().flatten().unwrap_or_default()
+        let members = load(&self.path, effect).unwrap_or_default();
+        let effect = "the wait for missing members begins anew";
+        // The waits are outdated if another version has written the members since.
+        load(&waits_path(&self.path), effect)
+            .filter(|waits| waits.without_waits() == members)
+            .unwrap_or(members)
     }
 
     /// Writes the file whenever the members have changed. It keeps those whose saved states are `awaited`.
@@ -38,12 +42,38 @@ impl LastView {
         let write = |hint: Hint| {
             let path = self.path.clone();
             let write = move || {
-                let write = || replace(&path, &hint.encode());
+                let write = || save(&path, &hint);
                 checked_in(&path.with_file_name(""), "the list of members", 0, write).is_ok()
             };
             async { finished(spawn_blocking(write).await) }
         };
         self.read().follow_keeping(membership, awaited, write).await;
+    }
+}
+
+fn waits_path(path: &Path) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(".waits");
+    name.into()
+}
+
+fn load(path: &Path, effect: &str) -> Option<Hint> {
+    let decode = |bytes: Vec<u8>| {
+        // Damaged bytes give a hint without members, or one with too few of them.
+        Some(Hint::decode(&bytes)).filter(|hint| hint.encode() == bytes)
+    };
+    storage::load(path, effect, decode).ok().flatten()
+}
+
+fn save(path: &Path, hint: &Hint) -> std::io::Result<()> {
+    let members = hint.without_waits();
+    replace(path, &members.encode())?;
+    if members != *hint {
+        return replace(&waits_path(path), &hint.encode());
+    }
+    match std::fs::remove_file(waits_path(path)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        result => result,
     }
 }
 
@@ -56,4 +86,36 @@ fn replace(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
             // The incomplete file is removed, because the disk may be full.
             let _ = std::fs::remove_file(&next);
         })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use alloy_cluster::{Member, Node, View};
+
+    fn hint(name: &str) -> Hint {
+        let member = Member::new(Node::new(name, ([10, 0, 0, 1], 1).into()));
+        Hint::of(&View::new(1, vec![member]), &"me".into())
+    }
+
+    #[test]
+    fn waits_survive_a_restart_in_a_file_of_their_own_until_the_members_change() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("cluster-members");
+        let read = || LastView::new(path.clone()).read();
+        let waiting = Hint::decode(&[&hint("a").encode()[..], &[42]].concat());
+        assert_ne!(waiting, hint("a"));
+
+        save(&path, &waiting).unwrap();
+        assert_eq!(std::fs::read(&path).unwrap(), hint("a").encode());
+        assert_eq!(read(), waiting);
+
+        // An older version has run, and has met another member.
+        std::fs::write(&path, hint("b").encode()).unwrap();
+        assert_eq!(read(), hint("b"));
+
+        save(&path, &hint("a")).unwrap();
+        assert_eq!(read(), hint("a"));
+        assert!(!waits_path(&path).exists());
+    }
 }
