@@ -9,7 +9,7 @@
 //! | `job_targets.rs` | a job's new list of targets -> changes |
 //! | `table.rs`, `listed.rs`, `updates.rs` | the targets of all jobs, and how changes reach them and the cluster |
 //! | `shown_labels.rs` | the labels of targets while pages show them |
-//! | `additions.rs`, `successors.rs`, `removals.rs`, `waiting_markers.rs` | targets that come back, replace another, or end |
+//! | `additions.rs`, `successors.rs`, `removals.rs`, `sent_markers.rs`, `waiting_markers.rs` | targets that come back, replace another, or end |
 //! | `unlisted.rs` | what sums need to know about targets that have left the list |
 //! | `taken_slots.rs` | the slots of a tick -> the owners, the file of slots, and the pages |
 //! | `renames.rs` | targets that another component goes on with |
@@ -27,6 +27,7 @@ mod pace;
 pub(crate) mod preparation;
 mod removals;
 mod renames;
+mod sent_markers;
 mod shown_labels;
 mod successors;
 pub(crate) mod table;

@@ -1,10 +1,10 @@
 //! The staleness markers of a shared target wait until a second member's discovery has dropped it, too. If this member's
 //! alone has lost the target, another member goes on with its series.
 //!
-//! A question has keys of 8 bytes, and its answer has one [`Listing`] for each. Members of version 0.3.0 answer that they
-//! have no such component.
+//! A question has keys of 8 bytes, and its answer has one [`Listing`] for each. The entries of `sent_markers.rs` follow, which
+//! versions up to 0.5.0 neither write nor read. Members of version 0.3.0 answer that they have no such component.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
@@ -13,6 +13,7 @@ use bytes::Bytes;
 use tokio::sync::Notify;
 
 use super::Scraper;
+use super::sent_markers::{self, End, SentMarkers};
 use super::updates::{Current, lock};
 use super::waiting_markers::MARKER_BYTES;
 use alloy_component::Context;
@@ -33,6 +34,7 @@ enum Listing {
     NoAnswer = 0,
     Listed = 1,
     Dropped = 2,
+    /// The member scrapes the target, or has already ended its series.
     Scraped = 3,
 }
 
@@ -43,6 +45,7 @@ pub(super) struct Removals {
     ownership: Ownership,
     current: Weak<Mutex<Current>>,
     waiting: Mutex<HashMap<u64, Removal>>,
+    sent: Mutex<SentMarkers>,
     added: Notify,
 }
 
@@ -50,6 +53,7 @@ struct Removal {
     /// The lane of the target's labels.
     lane: u64,
     markers: SampleBatch,
+    end: End,
     /// The series of the target. If it comes back, those that have ended meanwhile still need their markers.
     series: Option<Bytes>,
     since: Instant,
@@ -70,6 +74,7 @@ impl Removals {
             ownership: context.ownership.clone(),
             current,
             waiting: Mutex::default(),
+            sent: Mutex::default(),
             added: Notify::new(),
         })
     }
@@ -91,6 +96,7 @@ impl Removals {
             key,
             Removal {
                 lane,
+                end: End::of(&markers),
                 markers,
                 series,
                 since: Instant::now(),
@@ -124,6 +130,7 @@ impl Removals {
         loop {
             self.added.notified().await;
             while !self.waiting().is_empty() {
+                self.sent().expire(Instant::now());
                 let keys: Vec<u64> = self.waiting().keys().copied().collect();
                 for (key, listing) in keys.iter().zip(self.ask(&keys).await) {
                     self.settle(scraper, *key, listing).await;
@@ -162,10 +169,10 @@ impl Removals {
             return;
         }
         if matches!(listing, Listing::Dropped | Listing::NoAnswer) {
-            scraper
-                .waiting_markers
-                .offer(scraper, removal.lane, removal.markers)
-                .await;
+            let markers = &scraper.waiting_markers;
+            if markers.offer(scraper, removal.lane, removal.markers).await {
+                self.sent().insert(key, removal.end, Instant::now());
+            }
         }
         scraper.withdraw_copy(key);
     }
@@ -187,7 +194,14 @@ impl Removals {
             }));
         }
         let mut listings = vec![Listing::NoAnswer; keys.len()];
+        let mut ended = HashSet::new();
         for answer in asking.join_all().await {
+            for (key, theirs) in sent_markers::decode(answer.get(count..).unwrap_or_default()) {
+                let own = self.waiting().get(&key).map(|removal| removal.end);
+                if own.is_some_and(|own| theirs.replaces(own)) {
+                    ended.insert(key);
+                }
+            }
             for (listing, byte) in listings.iter_mut().zip(answer) {
                 let all = [Listing::Listed, Listing::Dropped, Listing::Scraped];
                 *listing = all
@@ -196,7 +210,16 @@ impl Removals {
                     .fold(*listing, Listing::max);
             }
         }
+        for (listing, key) in listings.iter_mut().zip(keys) {
+            if ended.contains(key) {
+                *listing = Listing::Scraped;
+            }
+        }
         listings
+    }
+
+    fn sent(&self) -> MutexGuard<'_, SentMarkers> {
+        self.sent.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn waiting(&self) -> MutexGuard<'_, HashMap<u64, Removal>> {
@@ -216,13 +239,9 @@ impl Recipient for Removals {
         }
         let current = self.current.upgrade().ok_or("the component has ended")?;
         let mut answer = Vec::new();
-        for key in question
-            .as_chunks()
-            .0
-            .iter()
-            .copied()
-            .map(u64::from_le_bytes)
-        {
+        let keys = question.as_chunks().0.iter().copied();
+        let keys: Vec<u64> = keys.map(u64::from_le_bytes).collect();
+        for &key in &keys {
             let is_listed = lock(&current).table.contains(key);
             answer.push(match is_listed {
                 true if self.keeper.may_act(key) => Listing::Scraped,
@@ -230,6 +249,7 @@ impl Recipient for Removals {
                 false => Listing::Dropped,
             } as u8);
         }
+        self.sent().encode(&keys, &mut answer);
         Ok(answer.into())
     }
 }

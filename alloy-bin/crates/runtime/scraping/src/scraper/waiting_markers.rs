@@ -30,10 +30,10 @@ struct Refused {
 }
 
 impl WaitingMarkers {
-    /// Offers the markers of a target whose labels have this lane.
-    pub(super) async fn offer(&self, scraper: &Scraper, lane: u64, markers: SampleBatch) {
+    /// Offers the markers of a target whose labels have this lane. Returns true if the receivers take them at once.
+    pub(super) async fn offer(&self, scraper: &Scraper, lane: u64, markers: SampleBatch) -> bool {
         let Err(error) = scraper.receivers().offer(&markers).await else {
-            return;
+            return true;
         };
         tracing::debug!(component_id = &*scraper.id, %error, "the staleness markers of a target were refused");
         let mut memory = StateShare::default();
@@ -45,6 +45,7 @@ impl WaitingMarkers {
             });
             self.refused.notify_one();
         }
+        false
     }
 
     /// Repeats refused markers. This never ends.
