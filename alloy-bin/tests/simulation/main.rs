@@ -341,6 +341,14 @@ fn the_limits_excuse_nothing_without_their_facts() {
         |evidence| evidence.run(Stream::LocalLines).truncated_unseen.clear(),
         "LocalLines Lost",
     );
+    check(
+        "seed 2500021, 3 members, until 100000 ms
+         12000 to 20000 ms: Rollout (780078)
+         13000 to 21000 ms: LostDisk (1)
+         23000 to 90000 ms: NoEndpoint (1)",
+        |evidence| evidence.run(Stream::SharedLines).readiness.clear(),
+        "SharedLines Late",
+    );
 }
 
 #[test]

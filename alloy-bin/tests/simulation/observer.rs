@@ -12,7 +12,7 @@ use crate::configuration::REFRESH_MS;
 use crate::evidence::{Losses, Stream};
 use crate::http::{self, Message};
 use crate::network::OBSERVER;
-use crate::promise::history::{KEYS, Ms};
+use crate::promise::history::{KEYS, Ms, Step};
 use crate::promise::run::{Adoption, Hit, LOOK_MS, Wait};
 use crate::promise::schedule::{END, Fault, Kind};
 use crate::promise::times::{ABSENCE_MS, DETECTION_MS, ISOLATION_MS, PAUSE_MS};
@@ -194,7 +194,14 @@ impl World {
             let may_change = is_refused || self.has_fault(host, &[Kind::HangingDisk]);
             if may_change || !self.machines[host].member.as_ref().unwrap().is_ready {
                 let is_ready = self.ask(host, "/-/ready").is_some();
-                self.machines[host].member.as_mut().unwrap().is_ready = is_ready;
+                let member = self.machines[host].member.as_mut().unwrap();
+                if is_ready && !member.is_ready {
+                    let (at, by) = (self.now, member.process);
+                    for run in self.evidence.runs.values_mut() {
+                        run.readiness.push(Step { at, by });
+                    }
+                }
+                member.is_ready = is_ready;
             }
         }
         if self.now.is_multiple_of(2000) {
@@ -278,7 +285,12 @@ impl World {
             // Balancing can give a member a target that it drops before the first scrape.
             let is_dropping =
                 hit.fault.kind == Kind::Unlisted && self.now <= hit.fault.at + 2 * REFRESH_MS;
-            if is_current && (has_news || is_dropping || hit.fault.kind.is_start()) {
+            // A member that has waited for a rollout gets its first keys long after its start.
+            let is_new = hit.fault.kind == Kind::NoEndpoint
+                && hit
+                    .readiness(run)
+                    .is_some_and(|at| self.now < at + ISOLATION_MS);
+            if is_current && (has_news || is_dropping || is_new || hit.fault.kind.is_start()) {
                 current.push((hit.fault, hit.hosts.clone()));
             }
         }

@@ -30,10 +30,14 @@ impl Exceptions {
                     exceptions.add(hit.pending.iter().map(|item| item.key), at..=end)
                 }
                 Kind::NoEndpoint => {
-                    exceptions.add(keys, at..=reconnection(hit, run).min(relief(hit, run)))
+                    // A member without work sends nothing, so it cannot notice the fault before it is ready.
+                    for from in [at].into_iter().chain(hit.readiness(run)) {
+                        let until = reconnection(hit, run).min(relief(from, hit, run));
+                        exceptions.add(keys.clone(), from..=until);
+                    }
                 }
                 Kind::SlowSender => {
-                    exceptions.add(keys, at..=(end + SLOW_SENDER_MS).min(relief(hit, run)))
+                    exceptions.add(keys, at..=(end + SLOW_SENDER_MS).min(relief(at, hit, run)))
                 }
                 _ => {
                     if let Some(until) = interruption(hit, run) {
@@ -157,8 +161,8 @@ fn reconnection(hit: &Hit, run: &Run) -> Ms {
 }
 
 /// Returns the time by which others deliver for a member that cannot. They have to be on time themselves before that.
-fn relief(hit: &Hit, run: &Run) -> Ms {
-    let mut until = hit.fault.at + RELIEF_MS;
+fn relief(from: Ms, hit: &Hit, run: &Run) -> Ms {
+    let mut until = from + RELIEF_MS;
     for Hit { fault, .. } in run.hits.iter().filter(|other| *other != hit) {
         if fault.at <= until {
             until = until.max(fault.end() + RELIEF_MS + TAKEOVER_MS);

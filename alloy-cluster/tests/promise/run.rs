@@ -35,6 +35,8 @@ pub(crate) struct Run {
     pub(crate) due_in_handover: Vec<Item>,
     /// The requests that have reached the endpoint only when TCP sent them again. Only agents have them.
     pub(crate) retransmissions: Vec<Step>,
+    /// The moments at which processes have become ready, and could get keys. Only agents have them.
+    pub(crate) readiness: Vec<Step>,
     /// The broken rules that concern no single item.
     pub(crate) leftovers: Vec<String>,
 }
@@ -102,6 +104,13 @@ impl Adoption {
 }
 
 impl Hit {
+    /// Returns the time at which a process that the fault has hit while it was starting has become ready.
+    pub(crate) fn readiness(&self, run: &Run) -> Option<Ms> {
+        let mut steps = run.readiness.iter();
+        let first = steps.find(|step| self.processes.contains(&step.by))?;
+        Some(first.at).filter(|at| (self.fault.at..self.fault.end()).contains(at))
+    }
+
     /// Returns the time until which keys that come to these members are hit, too.
     pub(crate) fn last_effect(&self) -> Ms {
         match self.fault.kind {
