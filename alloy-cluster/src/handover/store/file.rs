@@ -151,7 +151,11 @@ impl StateFile {
     pub fn append(&mut self, records: impl IntoIterator<Item = SavedState>) -> io::Result<()> {
         let mut file = self.file.take().ok_or(io::ErrorKind::NotFound)?;
         let bytes = encode(records);
-        file.write_all(&bytes)?;
+        let length = file.metadata()?.len();
+        file.write_all(&bytes).inspect_err(|_| {
+            // A full disk can take a part of a record, which the next start would report as damage.
+            let _ = file.set_len(length);
+        })?;
         self.appended_bytes += bytes.len();
         self.file = Some(file);
         Ok(())
@@ -333,6 +337,26 @@ mod tests {
         assert!(!new().repair().unwrap());
         assert_eq!(file.load().unwrap(), [record(2, 2)]);
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 2);
+    }
+
+    #[test]
+    #[ignore = "needs root, to mount a file system"]
+    fn a_full_disk_leaves_no_damage() {
+        let folder = tempfile::tempdir().unwrap();
+        let run = |program, arguments: &[&str]| {
+            let mut command = std::process::Command::new(program);
+            let status = command.args(arguments).arg(folder.path()).status();
+            assert!(status.unwrap().success(), "{program}");
+        };
+        run("mount", &["-t", "tmpfs", "-o", "size=64k", "tmpfs"]);
+        let mut file = StateFile::new(folder.path());
+        file.replace([record(1, 1)]).unwrap();
+        let appended = file.append(vec![record(2, 2); 10_000]);
+        let contents = file.read().unwrap();
+        run("umount", &["--lazy"]);
+        assert_eq!(appended.unwrap_err().kind(), io::ErrorKind::StorageFull);
+        assert!(!contents.is_damaged);
+        assert_eq!(contents.records, [record(1, 1)]);
     }
 
     #[test]

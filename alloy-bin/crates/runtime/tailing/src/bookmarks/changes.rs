@@ -56,10 +56,13 @@ pub(super) fn append(
         .create(true)
         .append(true)
         .open(folder.join(FILE))?;
-    let is_new = file.metadata()?.len() == 0;
-    file.write_all(&line)?;
+    let length = file.metadata()?.len();
+    file.write_all(&line).inspect_err(|_| {
+        // A full disk can take a part of the line, which the next start would report as damage.
+        let _ = file.set_len(length);
+    })?;
     file.sync_data()?;
-    if is_new {
+    if length == 0 {
         File::open(folder)?.sync_all()?;
     }
     Ok(())
@@ -103,4 +106,30 @@ pub(super) fn remove(folder: &Path) -> io::Result<()> {
 fn parse(line: &[u8]) -> Option<Change<'static>> {
     let line: Line<'static> = serde_json::from_slice(line).ok()?;
     (line.checksum == checksum(&line.change)).then_some(line.change)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs root, to mount a file system"]
+    fn a_full_disk_leaves_no_part_of_a_line() {
+        let folder = tempfile::tempdir().unwrap();
+        let run = |program, arguments: &[&str]| {
+            let mut command = std::process::Command::new(program);
+            let status = command.args(arguments).arg(folder.path()).status();
+            assert!(status.unwrap().success(), "{program}");
+        };
+        let read = || fs::read(folder.path().join(FILE)).unwrap();
+        run("mount", &["-t", "tmpfs", "-o", "size=64k", "tmpfs"]);
+        fs::write(folder.path().join(crate::bookmarks::FILE), "").unwrap();
+        append(folder.path(), "a", &Files::new(), &[1]).unwrap();
+        let before = read();
+        let appended = append(folder.path(), "a", &Files::new(), &[2; 10_000]);
+        let after = read();
+        run("umount", &["--lazy"]);
+        assert_eq!(appended.unwrap_err().kind(), io::ErrorKind::StorageFull);
+        assert!(after == before);
+    }
 }
