@@ -13,6 +13,7 @@ use alloy_config::syntax::{Sources, ast::Statement, parse};
 use alloy_config::{Body, Decode, Scope, decode_block};
 use alloy_formats::telemetry::LogBatch;
 use alloy_relabel::Rules;
+use alloy_server::internal::ports_tried;
 
 fn decode<T: Decode>(text: &str) -> Result<T, String> {
     let mut sources = Sources::default();
@@ -132,6 +133,8 @@ impl Running {
                     .all(Option::is_some)
             })
             .await;
+        let tried = timeout(Duration::from_secs(60), ports_tried()).await;
+        tried.expect("open ports do not delay readiness");
         running
     }
 

@@ -82,6 +82,22 @@ async fn a_renamed_component_sends_nothing_again() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_removed_component_leaves_its_last_lines_to_the_next_one() {
+    let agent = Agent::new();
+    agent.write([1]);
+    let old = agent.build("old");
+    let running = old.world.run();
+    old.world.receiver.wait_for(1).await;
+    pass(5).await;
+    agent.write([2]);
+    old.removal.announce();
+    running.stop().await;
+    assert_eq!(old.lines(), "1");
+    drop(old);
+    assert_eq!(agent.run(["new"]).await, ["2"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_component_that_is_renamed_by_a_reload_goes_on_where_the_old_one_stops() {
     let agent = Agent::new();
     agent.write([1]);
