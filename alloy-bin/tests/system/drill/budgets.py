@@ -173,8 +173,10 @@ def missed(cause: Cause, hit: Hit, until: float) -> Budget:
 
 
 def open_traces(hit: Hit) -> Budget:
-    cause = hit.cause(table.SAMPLING)
-    return grant(cause, Harm.TRACE_INCOMPLETE, TRACES, hit.begin - FLIGHT_S, hit.begin + 1)
+    """A trace has begun before the fault, and its other span is acknowledged after it. That request may have waited for long."""
+    cause, at = hit.cause(table.SAMPLING), hit.begin - FLIGHT_S
+    first = at - DECISION_WAIT_S
+    return grant(cause, Harm.TRACE_INCOMPLETE, TRACES, first, hit.begin + 1, across=at)
 
 
 def death(hit: Hit, timeline: Timeline) -> list[Budget]:
