@@ -4,11 +4,11 @@ import itertools
 from collections.abc import Iterator
 
 from . import table
-from .budgets import Budget, grant, items_in
+from .budgets import SPAN_S, Budget, grant, items_in
 from .differences import Harm
 from .evidence import INTERVAL_S, LINE_S
 from .hits import ALL_TARGETS, Hit, Timeline
-from .limits import DETECTION_S, FLIGHT_S
+from .limits import DETECTION_S, FLIGHT_S, LAST_S
 
 # No member notices a split sooner than this.
 NOTICED_S_MIN = 1
@@ -18,6 +18,7 @@ def partition_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
     if hit.kind == "split":
         yield from overtaken_markers(hit, timeline)
         yield from spans_without_answer(hit, timeline)
+        yield from waiting_counts(hit, timeline)
     if hit.kind == "cut off":
         yield from failed_scrapes(hit, timeline)
         yield from lines_at_stop(hit, timeline)
@@ -49,6 +50,22 @@ def spans_without_answer(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
                 cause = table.Cause(table.NO_ANSWER, push.at, push.at)
                 for harm in (Harm.SPAN_DOUBLED, Harm.COUNT_DOUBLED):
                     yield grant(cause, harm, 1, push.at, push.at)
+
+
+def waiting_counts(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """Span metrics wait in memory while a member hears nobody, and after that for room on its disk. They end with its process."""
+    for alone in timeline.during(hit.begin, hit.end, "isolated"):
+        disks = timeline.during(alone.end, alone.end, "full disk")
+        full_until = [disk.end for disk in disks if disk.members == alone.members]
+        ends = timeline.during(alone.begin, alone.end, "killed")
+        for until in full_until:
+            ends += timeline.during(alone.begin, until, "killed", "stopped")
+        times = [one.begin for one in ends if one.members == alone.members]
+        if last := min((at for at in times if at > alone.begin), default=None):
+            first = alone.begin - LAST_S
+            spans = items_in(last - first, SPAN_S)
+            cause = hit.cause(table.SPLIT)
+            yield grant(cause, Harm.COUNT_LOST, spans, first, last, members=alone.members)
 
 
 def failed_scrapes(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
