@@ -388,7 +388,7 @@ def overtaken_backlog(hit: Hit, timeline: Timeline) -> list[Budget]:
         return []
     # Earlier scrapes are awaited for 2 s plus twice their age, so only those whose wait ends in the outage are lost.
     waited_s = max(0, min(outages[-1].end, hit.end) - hit.begin - 2)
-    first = min(hit.begin, max(outages[0].begin, hit.begin - waited_s / 2))
+    first = min(hit.begin, max(outages[0].begin - LAST_S, hit.begin - waited_s / 2))
     cause, slots = hit.cause(table.SPLIT), items_in(hit.end - first, INTERVAL_S)
     lost = grant(cause, Harm.SCRAPE_LOST, slots, first, hit.end, needs_refusal=True)
     full_disks = tuple(timeline.during(first, hit.end, "full disk"))

@@ -7,8 +7,8 @@ from . import table
 from .budgets import SPAN_S, Budget, grant, items_in
 from .differences import Harm
 from .evidence import INTERVAL_S, LINE_S
-from .hits import ALL_TARGETS, Hit, Timeline
-from .limits import DETECTION_S, FLIGHT_S, LAST_S
+from .hits import ALL_TARGETS, STEP_S, Hit, Timeline
+from .limits import DETECTION_S, FLIGHT_S, ISOLATION_S, LAST_S
 
 # No member notices a split sooner than this.
 NOTICED_S_MIN = 1
@@ -21,6 +21,7 @@ def partition_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         yield from waiting_counts(hit, timeline)
     if hit.kind == "cut off":
         yield from failed_scrapes(hit, timeline)
+        yield from failed_scrapes_after_start(hit, timeline)
         yield from lines_at_stop(hit, timeline)
 
 
@@ -82,6 +83,20 @@ def failed_scrapes(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
             )
             slots = items_in(hit.end - hit.begin, INTERVAL_S)
             yield grant(hit.cause(table.LONE_SIDE), Harm.FALSE_DOWN, slots, targets=reached)
+
+
+def failed_scrapes_after_start(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """A member that has heard no other since its start takes all targets after the isolation time, and believes their failures."""
+    for start in timeline.during(timeline.evidence.begin, hit.end, "starting"):
+        steps = range(items_in(hit.begin - start.begin, STEP_S))
+        moments = (start.begin + step * STEP_S for step in steps)
+        if start.members == hit.members and not any(
+            timeline.reached(name, at) for at in moments for name in hit.members
+        ):
+            first = start.begin + ISOLATION_S - INTERVAL_S
+            slots = items_in(hit.end - max(first, hit.begin - INTERVAL_S), INTERVAL_S)
+            if slots > 0:
+                yield grant(hit.cause(table.LONE_SIDE), Harm.FALSE_DOWN, slots, first)
 
 
 def lines_at_stop(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
