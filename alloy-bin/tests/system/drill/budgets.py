@@ -60,8 +60,12 @@ class Budget:
     side: frozenset[str] | None = None
     # If set, no member but these may have got the item, because that one could have delivered it.
     only: frozenset[str] | None = None
+    # Whether no span of the trace may be stored.
+    needs_whole_trace: bool = False
 
     def covers(self, difference: Difference) -> bool:
+        if self.needs_whole_trace and difference.is_part_of_trace:
+            return False
         if self.only and any(step.member not in self.only for step in difference.steps):
             return False
         if self.side and len({step.member in self.side for step in difference.steps}) < 2:
@@ -179,6 +183,14 @@ def open_traces(hit: Hit) -> Budget:
     return grant(cause, Harm.TRACE_INCOMPLETE, TRACES, first, hit.begin + 1, across=at)
 
 
+def lost_traces(cause: Cause, traces: int, begin: float, end: float | None = None) -> list[Budget]:
+    """A volume has all spans of a trace that have arrived so far. `open_traces` has the traces whose other span comes later."""
+    budgets = (
+        grant(cause, harm, traces, begin, end) for harm in (Harm.SPAN_LOST, Harm.TRACE_INCOMPLETE)
+    )
+    return [dataclasses.replace(budget, needs_whole_trace=True) for budget in budgets]
+
+
 def death(hit: Hit, timeline: Timeline) -> list[Budget]:
     """A member loses its last items, and repeats its last requests. Its targets wait until the others notice."""
     last, noticed = hit.begin - LAST_S, hit.begin + DETECTION_S
@@ -253,8 +265,7 @@ def lost_volume(hit: Hit, timeline: Timeline) -> list[Budget]:
         if cut.members == hit.members:
             event = table.NO_COPY
             begin, end = cut.begin - DECISION_WAIT_S - 1, cut.begin + FLIGHT_S
-    harms = (Harm.SPAN_LOST, Harm.TRACE_INCOMPLETE)
-    found += [grant(hit.cause(event), harm, traces, begin, end) for harm in harms]
+    found += lost_traces(hit.cause(event), traces, begin, end)
     # Without its volume, a member knows as little of its last slot as any other successor.
     dies, killed = hit.cause(table.DEATH), hit.begin + FLIGHT_S
     found.append(grant(dies, Harm.SLOT_REPEATED, 1, hit.begin - 1, killed, members=hit.members))
@@ -262,7 +273,7 @@ def lost_volume(hit: Hit, timeline: Timeline) -> list[Budget]:
     for stall in timeline.during(uncopied - STALL_DECISION_S, hit.begin, "stalled"):
         if stall.members == hit.members:
             begin, end = stall.begin - DECISION_WAIT_S - FLIGHT_S, stall.begin + FLIGHT_S
-            found += [grant(hit.cause(table.OVERLAP), harm, TRACES, begin, end) for harm in harms]
+            found += lost_traces(hit.cause(table.OVERLAP), TRACES, begin, end)
     return found
 
 

@@ -64,6 +64,8 @@ class Difference:
     key: int | None = None
     # The scrapes of a lost slot that Prometheus has not refused, so that their members have dropped them.
     dropped: tuple[Arrival, ...] = ()
+    # Whether the span is missing in a trace whose other span is stored.
+    is_part_of_trace: bool = False
 
 
 def of_target(evidence: Evidence, target: int) -> Iterator[Difference]:
@@ -253,6 +255,7 @@ def of_traces(evidence: Evidence) -> Iterator[Difference]:
             len(trace.spans) < 2
             or trace.spans[1].acknowledged - trace.spans[0].at > DECISION_WAIT_S - 1
         )
+        is_stored = any(evidence.stored_spans.get((trace.number, place)) for place in (0, 1))
         for place, push in enumerate(trace.spans):
             subject = f"trace {trace.number} span {place}"
             copies = tuple(evidence.stored_spans.get((trace.number, place), []))
@@ -262,9 +265,16 @@ def of_traces(evidence: Evidence) -> Iterator[Difference]:
                 if copies:
                     yield Difference(Harm.FALSE_SPAN, subject, copies)
             elif not copies and place == trace.error and not is_late:
-                yield Difference(Harm.SPAN_LOST, subject, steps_of([push]))
+                yield Difference(
+                    Harm.SPAN_LOST, subject, steps_of([push]), is_part_of_trace=is_stored
+                )
             elif not copies and not is_late:
-                yield Difference(Harm.TRACE_INCOMPLETE, subject, steps_of(trace.spans))
+                yield Difference(
+                    Harm.TRACE_INCOMPLETE,
+                    subject,
+                    steps_of(trace.spans),
+                    is_part_of_trace=is_stored,
+                )
             for _ in copies[1:]:
                 # A member that delivers a span has got it at the first attempt, or by the acknowledgement.
                 times = (push.at, push.acknowledged)

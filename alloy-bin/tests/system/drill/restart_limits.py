@@ -9,6 +9,7 @@ from .budgets import (
     Budget,
     grant,
     items_in,
+    lost_traces,
 )
 from .differences import Harm
 from .evidence import DECISION_WAIT_S, DELTA_S, INTERVAL_S, TRACE_S
@@ -38,8 +39,7 @@ def traces_of_earlier_kills(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         if ended - kill.end > START_DECISION_S:
             return
         begin, end, ended = kill.begin - DECISION_WAIT_S - 1, kill.begin + FLIGHT_S, kill.begin
-        for harm in (Harm.SPAN_LOST, Harm.TRACE_INCOMPLETE):
-            yield grant(hit.cause(table.OVERLAP), harm, TRACES, begin, end)
+        yield from lost_traces(hit.cause(table.OVERLAP), TRACES, begin, end)
 
 
 def backlog_of_last_starter(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
@@ -82,8 +82,7 @@ def backlog_on_lost_volume(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
     cause, end = hit.cause(table.NO_COPY), hit.begin + FLIGHT_S
     # The drill does not see which member has a trace or a total.
     pushed = outage.begin - DECISION_WAIT_S - LAST_S
-    for harm in (Harm.SPAN_LOST, Harm.TRACE_INCOMPLETE):
-        yield grant(cause, harm, items_in(end - pushed, TRACE_S), pushed, end)
+    yield from lost_traces(cause, items_in(end - pushed, TRACE_S), pushed, end)
     for harm, pause_s in ((Harm.COUNT_LOST, SPAN_S), (Harm.DELTA_LOST, DELTA_S)):
         begin = outage.begin - LAST_S
         yield grant(cause, harm, items_in(end - begin, pause_s), begin, end)
@@ -96,8 +95,7 @@ def traces_of_member_that_is_cut_off(hit: Hit, timeline: Timeline) -> Iterator[B
     for cut in own(hit, timeline.during(hit.begin, hit.begin, "cut off")):
         if cut.end >= end_of_process(hit, timeline):
             begin, end = cut.begin - DECISION_WAIT_S - 1, cut.begin + FLIGHT_S
-            for harm in (Harm.SPAN_LOST, Harm.TRACE_INCOMPLETE):
-                yield grant(hit.cause(table.NO_COPY), harm, TRACES, begin, end)
+            yield from lost_traces(hit.cause(table.NO_COPY), TRACES, begin, end)
 
 
 def outage_of_lost_volume(hit: Hit, timeline: Timeline) -> Hit | None:
