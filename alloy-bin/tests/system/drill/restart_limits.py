@@ -23,6 +23,7 @@ START_DECISION_S = 10
 def restart_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
     if hit.kind == "killed":
         yield from traces_of_earlier_kills(hit, timeline)
+        yield from backlog_with_lost_holder(hit, timeline)
     if hit.kind == "stopped":
         yield from backlog_of_last_starter(hit, timeline)
         yield from unreported_backlog(hit, timeline)
@@ -40,6 +41,25 @@ def traces_of_earlier_kills(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
             return
         begin, end, ended = kill.begin - DECISION_WAIT_S - 1, kill.begin + FLIGHT_S, kill.begin
         yield from lost_traces(hit.cause(table.OVERLAP), TRACES, begin, end)
+
+
+def backlog_with_lost_holder(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """Two members lose their volumes in an outage, before the others can notice the first loss and copy the backlogs again."""
+    if not own(hit, timeline.during(hit.begin, hit.end, "volume lost")):
+        return
+    apart_s = DETECTION_S + LAST_S
+    near = timeline.during(hit.begin - apart_s, hit.begin + apart_s, "volume lost")
+    times = [one.begin for one in near if one.members != hit.members]
+    for outage in timeline.during(hit.begin, hit.begin, "endpoint away"):
+        if any(outage.overlaps(at, at) for at in times):
+            cause, first = hit.cause(table.NO_COPY), outage.begin - LAST_S
+            scrapes = items_in(hit.begin - first, INTERVAL_S)
+            yield grant(cause, Harm.SCRAPE_LOST, scrapes, first, members=hit.members)
+            # Each member owns about an equal share of the traces, and the drill does not see which.
+            first -= DECISION_WAIT_S
+            members = len(timeline.present(outage.begin))
+            traces = items_in(hit.begin - first, TRACE_S * members)
+            yield from lost_traces(cause, traces, first)
 
 
 def backlog_of_last_starter(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
