@@ -57,7 +57,7 @@ unsafe extern "C" fn write(fd: c_int, data: *const u8, bytes: usize) -> isize {
     if fd > libc::STDERR_FILENO && is_simulated(fd) {
         return unsafe { send(fd, data, bytes, 0) };
     }
-    if !admit_write(fd, None, bytes) {
+    if !admit_write(fd, None, bytes, || false) {
         return to_libc(Err(libc::ENOSPC)) as isize;
     }
     unsafe { system_call!(libc::SYS_write, fd, data, bytes) as isize }
@@ -76,14 +76,24 @@ unsafe extern "C" fn writev(fd: c_int, parts: *const iovec, count: c_int) -> isi
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn pwrite64(fd: c_int, data: *const u8, bytes: usize, offset: u64) -> isize {
-    if !admit_write(fd, Some(offset), bytes) {
+    let is_repetition = || {
+        let data = unsafe { std::slice::from_raw_parts(data, bytes) };
+        data.iter().any(|byte| *byte != 0) && kernel::read_at(fd, offset, bytes) == data
+    };
+    if !admit_write(fd, Some(offset), bytes, is_repetition) {
         return to_libc(Err(libc::ENOSPC)) as isize;
     }
     unsafe { system_call!(libc::SYS_pwrite64, fd, data, bytes, offset) as isize }
 }
 
-/// Returns false if the disk is full, and the write needs room. A full segment of the WAL has room only for its header.
-fn admit_write(fd: c_int, offset: Option<u64>, bytes: usize) -> bool {
+/// Returns false if the disk is full, and the write needs room. A full segment of the WAL has room only for its header, and
+/// for the records that it has already: a start writes the last ones again.
+fn admit_write(
+    fd: c_int,
+    offset: Option<u64>,
+    bytes: usize,
+    is_repetition: impl Fn() -> bool,
+) -> bool {
     let Some(facts) = kernel::file_facts(fd) else {
         return true;
     };
@@ -91,7 +101,8 @@ fn admit_write(fd: c_int, offset: Option<u64>, bytes: usize) -> bool {
     let mut process = process();
     let offset = offset.unwrap_or_else(|| kernel::write_offset(fd, facts));
     let cannot_grow = process.is_disk_full && offset + bytes as u64 > facts.bytes;
-    if cannot_grow || process.are_segments_full && offset > 0 && is_segment(fd) {
+    if cannot_grow || process.are_segments_full && offset > 0 && is_segment(fd) && !is_repetition()
+    {
         return false;
     }
     process.unsynced.note_write(fd, facts, offset, bytes);
