@@ -39,7 +39,10 @@ impl Exceptions {
                 Kind::SlowSender => {
                     exceptions.add(keys, at..=(end + SLOW_SENDER_MS).min(relief(at, hit, run)))
                 }
-                _ => {
+                kind => {
+                    if kind == Kind::CutOff {
+                        exceptions.add(first_keys(hit, run), end..=reconnection(hit, run));
+                    }
                     if let Some(until) = interruption(hit, run) {
                         exceptions.add(keys, at..=until);
                         exceptions.add_backlog(hit, run, until);
@@ -148,6 +151,15 @@ pub(crate) fn interruption(hit: &Hit, run: &Run) -> Option<Ms> {
         }
         _ => None,
     }
+}
+
+/// Returns the keys that a member has worked on when its network was back, before it could hear the others. Newer data waits for that.
+fn first_keys(hit: &Hit, run: &Run) -> Vec<Key> {
+    let times = hit.fault.end()..=hit.fault.end() + REPORT_MS;
+    let is_first = |step: &Step| hit.processes.contains(&step.by) && times.contains(&step.at);
+    let items = run.history.items.iter();
+    let first = items.filter(|(_, life)| life.accepted.iter().any(is_first));
+    first.map(|(item, _)| item.key).collect()
 }
 
 /// Returns the time at which a request that was under way reaches the endpoint again. TCP doubles its pauses, so that takes at
