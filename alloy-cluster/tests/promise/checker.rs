@@ -199,7 +199,7 @@ impl Checker<'_> {
             .filter(|(item, _)| rules.keys.contains(&item.key));
         for ((before, _), (item, step)) in advances.clone().zip(advances.skip(1)) {
             // A member whose discovery is out of date can scrape a target that has ended.
-            let has_ended = history.marker(item.key).is_some_and(|last| last <= *before);
+            let has_ended = history.marker(item.key).is_some_and(|last| last < *item);
             if before.key != item.key || item.due() <= FAULTS_BEGIN || has_ended {
                 continue;
             }
