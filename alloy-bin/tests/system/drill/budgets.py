@@ -598,7 +598,9 @@ def delays(hit: Hit, timeline: Timeline) -> list[Delay]:
     match hit.kind:
         case "endpoint away" | "answers lost" | "nobody can work":
             return [Delay(ALL_TARGETS, hit.begin, hit.end + TAKEOVER_S)]
-        case "killed" | "stalled":
+        case "killed":
+            return list(waits_after_death(hit, timeline))
+        case "stalled":
             return [takeover(hit, timeline)]
         case "cut off":
             return [takeover(hit, timeline), retransmission(hit, timeline)]
@@ -619,6 +621,16 @@ def delays(hit: Hit, timeline: Timeline) -> list[Delay]:
                 for pause in timeline.pauses(hit, target)
             ]
     return []
+
+
+def waits_after_death(hit: Hit, timeline: Timeline) -> Iterator[Delay]:
+    """The wait for a backlog is over once Prometheus has a later scrape of the target."""
+    evidence, wait = timeline.evidence, takeover(hit, timeline)
+    stored_times = evidence.stored_times()
+    for target in wait.targets:
+        later = (one for one in evidence.answers_of(target) if one.at > hit.begin + FLIGHT_S)
+        fresh = min((stored_times.get(one.number, math.inf) for one in later), default=math.inf)
+        yield Delay(frozenset({target}), hit.begin, min(wait.end, fresh + TAKEOVER_S))
 
 
 def waits_across_split(hit: Hit, timeline: Timeline) -> Iterator[Delay]:
