@@ -1,5 +1,6 @@
 """The budgets for what a member keeps on its volume when it ends, or lacks when it starts. Each needs its facts in the evidence."""
 
+import dataclasses
 from collections.abc import Iterator
 
 from . import table
@@ -18,6 +19,8 @@ from .limits import DETECTION_S, FLIGHT_S, LAST_S
 
 # The time after a start in which a member decides on none of its traces.
 START_DECISION_S = 10
+# The time for which a member that leaves waits until the others have claimed its targets.
+CLAIM_WAIT_S = 10
 
 
 def restart_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
@@ -29,6 +32,7 @@ def restart_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         yield from unreported_backlog(hit, timeline)
         yield from backlog_on_lost_volume(hit, timeline)
         yield from traces_of_member_that_is_cut_off(hit, timeline)
+        yield from series_of_unclaimed_targets(hit, timeline)
 
 
 def traces_of_earlier_kills(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
@@ -116,6 +120,16 @@ def traces_of_member_that_is_cut_off(hit: Hit, timeline: Timeline) -> Iterator[B
         if cut.end >= end_of_process(hit, timeline):
             begin, end = cut.begin - DECISION_WAIT_S - 1, cut.begin + FLIGHT_S
             yield from lost_traces(hit.cause(table.NO_COPY), TRACES, begin, end)
+
+
+def series_of_unclaimed_targets(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """A member leaves, and the next owner of a target does not list it. The member that stands in later has no list of its series."""
+    ended = end_of_process(hit, timeline)
+    dropped = timeline.during(hit.begin, ended, "targets unlisted")
+    if ended - hit.begin >= CLAIM_WAIT_S and any(one.members != hit.members for one in dropped):
+        kept = timeline.scraped_by(dataclasses.replace(hit, begin=ended - LAST_S, end=ended))
+        cause = table.Cause(table.UNABLE_OWNER, ended, ended)
+        yield grant(cause, Harm.MARKER_LOST, 1, ended - INTERVAL_S, targets=kept)
 
 
 def outage_of_lost_volume(hit: Hit, timeline: Timeline) -> Hit | None:
