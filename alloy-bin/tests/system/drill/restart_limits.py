@@ -5,6 +5,7 @@ from collections.abc import Iterator
 
 from . import table
 from .budgets import (
+    POSITION_HOLDERS,
     SPAN_S,
     TRACES,
     Budget,
@@ -13,7 +14,7 @@ from .budgets import (
     lost_traces,
 )
 from .differences import Harm
-from .evidence import DECISION_WAIT_S, DELTA_S, INTERVAL_S, TRACE_S
+from .evidence import DECISION_WAIT_S, DELTA_S, INTERVAL_S, LINE_S, TRACE_S
 from .hits import FAILED, Hit, Timeline
 from .limits import DETECTION_S, FLIGHT_S, LAST_S
 
@@ -27,6 +28,7 @@ def restart_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
     if hit.kind == "killed":
         yield from traces_of_earlier_kills(hit, timeline)
         yield from backlog_with_lost_holder(hit, timeline)
+        yield from lines_without_position(hit, timeline)
     if hit.kind == "stopped":
         yield from backlog_of_last_starter(hit, timeline)
         yield from unreported_backlog(hit, timeline)
@@ -64,6 +66,14 @@ def backlog_with_lost_holder(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
             members = len(timeline.present(outage.begin))
             traces = items_in(hit.begin - first, TRACE_S * members)
             yield from lost_traces(cause, traces, first)
+
+
+def lines_without_position(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """All members that save a file's position lose their volumes, before the others can notice the first loss and copy it again."""
+    losses = timeline.during(hit.begin - DETECTION_S - LAST_S, hit.end, "volume lost")
+    if own(hit, losses) and len({loss.members for loss in losses}) >= POSITION_HOLDERS:
+        lines = items_in(hit.end - min(timeline.evidence.lines.values()), LINE_S)
+        yield grant(hit.cause(table.NO_POSITION), Harm.LINE_REREAD, lines, hit.begin)
 
 
 def backlog_of_last_starter(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
