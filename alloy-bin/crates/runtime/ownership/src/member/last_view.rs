@@ -7,10 +7,14 @@
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use alloy_cluster::{Hint, Membership, NodeName};
 use alloy_system::internal::storage_watch::checked_in;
 use alloy_system::{finished, spawn_blocking, storage};
+
+/// The time for which saved waits count. Kubernetes waits up to 5 minutes before it restarts a container.
+const WAITS_AGE_MAX: Duration = Duration::from_secs(6 * 60);
 
 /// The file with the last view.
 pub(crate) struct LastView {
@@ -27,9 +31,8 @@ impl LastView {
         let effect = "this start does not wait for the members of the last run";
         let members = load(&self.path, effect).unwrap_or_default();
         let effect = "the wait for missing members begins anew";
-        // The waits are outdated if another version has written the members since.
         load(&waits_path(&self.path), effect)
-            .filter(|waits| waits.without_waits() == members)
+            .filter(|waits| waits.without_waits() == members && are_waits_current(&self.path))
             .unwrap_or(members)
     }
 
@@ -55,6 +58,16 @@ fn waits_path(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(".waits");
     name.into()
+}
+
+/// Returns false if an older version may have run since the waits were saved. It leaves them as they are, also if it meets
+/// the members. A whole wait only delays lines, but one that is too short doubles them.
+fn are_waits_current(path: &Path) -> bool {
+    let written = |path: &Path| std::fs::metadata(path).and_then(|file| file.modified());
+    let (Ok(members), Ok(waits)) = (written(path), written(&waits_path(path))) else {
+        return false;
+    };
+    members <= waits && waits.elapsed().is_ok_and(|age| age < WAITS_AGE_MAX)
 }
 
 fn load(path: &Path, effect: &str) -> Option<Hint> {
@@ -110,7 +123,21 @@ mod tests {
         assert_eq!(std::fs::read(&path).unwrap(), hint("a").encode());
         assert_eq!(read(), waiting);
 
-        // An older version has run, and has met another member.
+        // An older version has written the same members since, or has had the time to meet them.
+        let set_age = |path: &Path, age| {
+            let file = std::fs::File::options().write(true).open(path).unwrap();
+            file.set_modified(std::time::SystemTime::now() - age)
+                .unwrap();
+        };
+        set_age(&waits_path(&path), WAITS_AGE_MAX / 2);
+        assert_eq!(read(), hint("a"));
+        set_age(&path, WAITS_AGE_MAX * 2);
+        assert_eq!(read(), waiting);
+        set_age(&waits_path(&path), WAITS_AGE_MAX);
+        assert_eq!(read(), hint("a"));
+
+        // An older version has met another member.
+        save(&path, &waiting).unwrap();
         std::fs::write(&path, hint("b").encode()).unwrap();
         assert_eq!(read(), hint("b"));
 
