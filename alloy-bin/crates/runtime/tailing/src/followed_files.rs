@@ -189,7 +189,9 @@ async fn drive(
             }
         }
     }
-    if stop.is_cancelled() && !component.is_removed() {
+    // While the receivers refuse lines, a last read would only delay the stop.
+    let has_room = driver.base.metrics.files_waiting.load(Relaxed) == 0;
+    if stop.is_cancelled() && !component.is_removed() && has_room {
         _ = tokio::time::timeout(LAST_READ_MAX, driver.read_last_lines(&turns)).await;
     }
     driver.stop(turns).await;

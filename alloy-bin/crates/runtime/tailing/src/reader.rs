@@ -33,7 +33,7 @@ const SHORT_STEPS: usize = 2;
 
 /// The maximum time for which a refused batch may delay a stop. After that the batch stays
 /// undelivered and is recorded as being in progress.
-const STOP_GRACE: Duration = Duration::from_secs(5);
+pub(crate) const STOP_GRACE: Duration = Duration::from_secs(5);
 
 /// The data that all readers share.
 #[derive(Clone)]

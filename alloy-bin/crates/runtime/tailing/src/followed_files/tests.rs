@@ -409,6 +409,21 @@ async fn a_stop_reads_the_last_lines_but_does_not_wait_long_for_room() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stop_has_no_last_read_while_the_receiver_refuses_lines() {
+    let world = World::new(&["app.log"]);
+    world.receiver.is_full.store(true, Relaxed);
+    world.append("app.log", "1\n");
+    let running = world.run();
+    world
+        .receiver
+        .wait(|receiver| receiver.refusals.load(Relaxed))
+        .await;
+    let begin = tokio::time::Instant::now();
+    running.stop().await;
+    assert!(begin.elapsed() < crate::reader::STOP_GRACE + LAST_READ_MAX / 2);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_receiver_without_room_stops_reading_and_loses_nothing() {
     let world = World::new(&["app.log"]);
     world.receiver.is_full.store(true, Relaxed);
