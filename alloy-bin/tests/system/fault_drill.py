@@ -14,7 +14,7 @@ timing within the agents.
   --older PROGRAM       every second member is this agent. Only lost lines count then, because the other promises need all members
   --minutes 45          three members, also with sums for two tenants, get the faults of this seed and the following ones for that
                         time. One never restarts. Its memory, open files, threads and disk use have to end where
-                        they began, and no line may be lost
+                        they began, and no line may be lost. Memory counts from the end of 10 further minutes of faults, which come first
 
 The checker finds lost, doubled and reordered items, missing and false staleness markers, wrong reports of losses, and
 targets whose newest stored sample is too old. It has to find 95 % of each kind of injected fault. Most budgets for pushed
@@ -97,8 +97,9 @@ def test() -> None:
 
 
 def test_day(world: World, faults: Faults, seed: int, minutes: float) -> None:
-    signal.alarm(int(60 * minutes) + day.CALM_S + 900)
+    signal.alarm(int(60 * (minutes + day.FILLING_MINUTES)) + day.CALM_S + 900)
     reasons = day.run_day(world, faults, seed, minutes)
+    world.is_over = True
     faults.check_processes()
     if reasons:
         fail(", ".join(reasons))

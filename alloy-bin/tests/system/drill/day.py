@@ -3,6 +3,7 @@
 import dataclasses
 import itertools
 import time
+from collections.abc import Iterator
 
 from . import schedule
 from .faults import Faults
@@ -15,6 +16,8 @@ FOUNDERS = schedule.NAMES[:3]
 SURVIVOR = FOUNDERS[0]
 # The time without faults before the first measurement.
 WARM_UP_S = 60
+# The time of faults before memory is first measured. A new process has empty caches, and few threads in its pools. Both have limits.
+FILLING_MINUTES = 10
 # The time without faults before the last measurement. Remote write keeps the series of a target that has gone for 15 minutes.
 CALM_S = 930
 # The number of series of span metrics. A load that grows would need more memory.
@@ -40,15 +43,12 @@ def run_day(world: World, faults: Faults, first_seed: int, minutes: float) -> li
     time.sleep(WARM_UP_S)
     first = Usage.least(pid, volume)
     print(f"at the beginning: {first}", flush=True)
-    end = time.time() + 60 * minutes
-    for seed in itertools.count(first_seed):
-        if time.time() >= end:
-            break
-        since_s = time.time() - world.evidence.begin
-        later = [dataclasses.replace(one, at_s=since_s + one.at_s) for one in faults_of(seed)]
-        if later:
-            faults.run(later)
-        print(f"after seed {seed}: {Usage.least(pid, volume)}", flush=True)
+    seeds = itertools.count(first_seed)
+    run_seeds(world, faults, seeds, FILLING_MINUTES)
+    time.sleep(WARM_UP_S)
+    first = dataclasses.replace(first, memory_mib=Usage.least(pid, volume).memory_mib)
+    print(f"with the memory after the first faults: {first}", flush=True)
+    run_seeds(world, faults, seeds, minutes)
     time.sleep(CALM_S)
     last = Usage.least(pid, volume)
     print(f"at the end: {last}", flush=True)
@@ -60,3 +60,14 @@ def run_day(world: World, faults: Faults, first_seed: int, minutes: float) -> li
         lost = due - world.evidence.stored_lines.keys()
     print(f"{len(lost)} of {len(due)} lines are lost")
     return [*reasons, "lines are lost"] if lost else reasons
+
+
+def run_seeds(world: World, faults: Faults, seeds: Iterator[int], minutes: float) -> None:
+    survivor, end = faults.members[SURVIVOR], time.time() + 60 * minutes
+    while time.time() < end:
+        seed, since_s = next(seeds), time.time() - world.evidence.begin
+        later = [dataclasses.replace(one, at_s=since_s + one.at_s) for one in faults_of(seed)]
+        if later:
+            faults.run(later)
+        usage = Usage.least(survivor.process().pid, survivor.volume)
+        print(f"after seed {seed}: {usage}", flush=True)
