@@ -35,6 +35,7 @@ mod refusals;
 mod relabel_like_prometheus;
 mod released;
 mod reload;
+mod removed_in_a_move;
 mod retry_after;
 mod secrets;
 mod service_manager;

@@ -1,5 +1,7 @@
 //! Items for the agent's other crates. They are no API, and may change in any version.
 
+pub use alloy_cluster::Activity;
+
 pub use crate::inspection::survey::KeyCount;
 pub use crate::lock::lock;
 pub use crate::member::finished_work::FinishedWork;

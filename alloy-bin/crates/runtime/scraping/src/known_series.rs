@@ -192,6 +192,11 @@ impl KnownSeries {
         }
     }
 
+    /// Returns true if there was a scrape, and the last one had no series but those of the agent.
+    pub(super) fn has_only_own(&self) -> bool {
+        self.groups.iter().any(Group::has_own) && self.lines() == 0
+    }
+
     /// Returns about the number of lines of the last page.
     pub(super) fn lines(&self) -> usize {
         self.groups

@@ -276,8 +276,7 @@ impl Scraper {
                         Turn::Stop { key } => match targets.remove(&key) {
                             Some(running) => {
                                 running.run.stop();
-                                // A late copy of the previous owner must not end the series a second time.
-                                self.take_copy(key);
+                                self.copies.iter().for_each(|copies| copies.note_stopping(key));
                                 stopping.spawn(alloy_component::inherit(async move { (key, running.run.ended().await) }));
                             }
                             None => self.shard.stopped(key, None),
@@ -594,6 +593,7 @@ impl Scraper {
                 .shard
                 .stopped_with_attachment(key, encode(slot_ms, &[]), series.into());
         }
+        let series = series.or_else(|| ended.empty_page().filter(|_| moves));
         self.shard
             .stopped(key, Some(encode(slot_ms, &series.unwrap_or_default())));
     }

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant};
 
 use alloy_cluster::{
-    Cluster, Event, Group, Handover, Hint, Incoming, Lease, Membership as _, NodeName, Version,
-    View,
+    Activity, Cluster, Event, Group, Handover, Hint, Incoming, Lease, Membership as _, NodeName,
+    Version, View,
 };
 use alloy_formats::telemetry::SampleBatch;
 use alloy_system::internal::BoxFuture;
@@ -485,6 +485,13 @@ impl Keeper {
             .map(|(cluster, _)| cluster.me().clone());
         let status = self.core.lock().handover.status(key);
         me.is_some() && status.is_some_and(|status| status.owner == me || status.successor == me)
+    }
+
+    /// Returns what this member does for a key, and the version of the newest state that it knows.
+    #[doc(hidden)]
+    pub fn activity(&self, key: u64) -> Option<(Activity, Option<Version>)> {
+        let status = self.core.lock().handover.status(key)?;
+        Some((status.activity, status.version))
     }
 
     /// Returns the newest state of a key that this member knows. It may be the copy of another member's state.

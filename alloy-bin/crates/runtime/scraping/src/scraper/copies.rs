@@ -5,22 +5,27 @@
 //! | --- | --- |
 //! | `sent.rs` | the copies of this member's targets |
 //! | `held.rs` | the copies of other members' targets |
+//! | `arriving.rs` | targets that are removed while they move to this member |
 //! | `message.rs` | their format between members |
 //!
 //! The copies are no part of a key's state, because that is sent again after each scrape. Members of earlier versions
 //! answer that they have no such component.
 
+mod arriving;
 mod held;
 mod message;
 mod sent;
 
+use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-use self::held::{Held, Orphan};
+use self::arriving::Arriving;
+use self::held::Held;
 use self::sent::Sent;
+use super::listed::Listed;
 use super::{Scraper, decode};
 use crate::reducer::Arrival;
 use crate::target::{TakenSlot, markers_of_copy};
@@ -31,6 +36,9 @@ use alloy_system::internal::Ticks;
 
 /// The interval at which copies are sent, and at which those of failed members are looked for.
 const TICK: Duration = Duration::from_secs(1);
+/// The time for which this member waits to learn whether it has to end the series of a target. After this time, queries no
+/// longer find a series even without a marker.
+const DOUBT_MAX: Duration = Duration::from_secs(300);
 
 /// The copies of one component.
 pub(super) struct Copies {
@@ -40,6 +48,23 @@ pub(super) struct Copies {
     sent: Sent,
     ticks: Arc<Ticks>,
     held: Arc<Held>,
+    arriving: Arriving,
+}
+
+/// A removed target whose last owner has not ended its series.
+struct Orphan {
+    key: u64,
+    target: Listed,
+    series: Bytes,
+    last_slot: LastSlot,
+}
+
+/// What this member knows of the last slot of an orphan.
+enum LastSlot {
+    /// The owner has stopped after this slot.
+    Exact(i64),
+    /// The owner has failed, and may have taken one more slot than the copy of its state tells.
+    Copied,
 }
 
 /// One run of another member.
@@ -87,6 +112,7 @@ impl Copies {
             sent: Sent::default(),
             ticks: context.ownership.shared(),
             held,
+            arriving: Arriving::default(),
         }
     }
 
@@ -105,9 +131,23 @@ impl Copies {
         self.held.note_changed(keys);
     }
 
-    /// Removes and returns the copy of a target that starts or stops here.
+    /// Notes the targets that were removed. The handover must not know of that yet.
+    pub(super) fn note_removed(&self, targets: &HashMap<u64, Listed>) {
+        for (key, target) in targets {
+            self.arriving
+                .note_removed(*key, target, &self.keeper, Instant::now());
+        }
+    }
+
+    /// Removes and returns the copy of a target that starts here.
     pub(super) fn take(&self, key: u64) -> Option<(Bytes, Arrival)> {
         self.held.take(key)
+    }
+
+    /// Notes that a run of the target stops here. That run ends the series or passes them on, so nothing else must end them.
+    pub(super) fn note_stopping(&self, key: u64) {
+        self.held.take(key);
+        self.arriving.forget(key);
     }
 
     /// Tells the successor that a target has stopped here, and has ended its series or passed them on.
@@ -115,7 +155,7 @@ impl Copies {
         self.sent.withdraw(key);
     }
 
-    /// Sends copies, and ends the series of targets that were removed while their owner failed. This never ends.
+    /// Sends copies, and ends the series of targets that were removed while they moved, or while their owner failed. This never ends.
     pub(super) async fn run(&self, scraper: &Scraper) {
         let sending = async {
             loop {
@@ -153,28 +193,35 @@ impl Copies {
         if self.keeper.is_cut_off_from_several() {
             return;
         }
-        let listed = |key| scraper.current().listed(key);
-        let orphans = self.held.take_orphans(listed, &self.keeper, Instant::now());
+        let (listed, now) = (|key| scraper.current().listed(key), Instant::now());
+        let is_listed = |key| scraper.is_listed(key);
+        let mut orphans = self.arriving.take_orphans(is_listed, &self.keeper, now);
+        // An old owner that has left may not have withdrawn its copy.
+        for orphan in &orphans {
+            self.held.take(orphan.key);
+        }
+        orphans.extend(self.held.take_orphans(listed, &self.keeper, now));
         if orphans.is_empty() {
             return;
         }
         let lanes = scraper.current().table.lanes();
-        for Orphan { target, series } in orphans {
-            let (spec, way) = target.resolve();
+        for orphan in orphans {
+            let (spec, way) = orphan.target.resolve();
             let lane = spec.labels.lane();
             // Another target goes on with the series.
             if lanes.contains(&lane) {
                 continue;
             }
             let slots = Slots::new(spec.key, way.settings.interval.as_millis() as i64);
-            let done_ms = self
-                .keeper
-                .state(spec.key)
-                .and_then(|state| decode(state).done_ms);
-            // The owner may have taken one more slot than its state tells.
-            let at_ms =
-                done_ms.map_or_else(now_ms, |done_ms| slots.end(slots.after(done_ms), now_ms()));
-            let reducer = scraper.current().reducer.clone();
+            let done_ms = match orphan.last_slot {
+                LastSlot::Exact(done_ms) => Some(done_ms),
+                LastSlot::Copied => {
+                    let state = self.keeper.state(spec.key);
+                    state.and_then(|state| Some(slots.after(decode(state).done_ms?)))
+                }
+            };
+            let at_ms = done_ms.map_or_else(now_ms, |done_ms| slots.end(done_ms, now_ms()));
+            let (reducer, series) = (scraper.current().reducer.clone(), orphan.series);
             let client = (way.settings.clone(), way.fetcher.clone());
             let markers = markers_of_copy(spec.clone(), client, reducer.as_deref(), &series, at_ms);
             let series = reducer.is_none().then_some(series);

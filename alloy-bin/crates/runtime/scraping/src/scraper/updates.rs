@@ -110,7 +110,7 @@ impl Scraper {
             affinities,
             removed,
             touched,
-            mut ended,
+            ended,
         } = current.table.apply(changes);
         let mut added = Vec::new();
         for (key, was_listed) in &touched {
@@ -125,9 +125,9 @@ impl Scraper {
         if let Some(removals) = &self.removals {
             removals.handle_added(&added, &mut current);
         }
-        ended.retain(|_, _| current.has_sums());
         // The URLs are noted under the lock, because a new target with one of them can start at once.
-        let urls = ended.values().map(|listed| listed.spec().name.clone());
+        let summed = ended.values().filter(|_| current.has_sums());
+        let urls = summed.map(|listed| listed.spec().name.clone());
         self.unlisted().note_urls(urls.collect(), crate::now_ms());
         if current.has_sums() {
             let listed = added.iter().filter_map(|key| current.listed(*key));
@@ -138,6 +138,7 @@ impl Scraper {
         self.additions().note(added.into_iter(), crate::now_ms());
         if let Some(copies) = &self.copies {
             copies.note_changed(touched.into_keys());
+            copies.note_removed(&ended);
         }
         if let Some(setting) = setting {
             self.shard.set_grouping(setting, &affinities);

@@ -77,6 +77,13 @@ impl Ended {
         self.hand_over(alloy_ownership::ATTACHMENT_BYTES_MAX - 2)
     }
 
+    /// Returns a page without series if the last slot had only those of the agent, such as `up`. It tells the next owner that
+    /// these have not ended.
+    pub(crate) fn empty_page(&self) -> Option<Vec<u8>> {
+        let series = &self.scraper.series;
+        series.has_only_own().then(|| series.copy(0))
+    }
+
     /// Returns the series of the last slot for another component of this agent, if they have the state of a reducer.
     pub(crate) fn reduced_series(&self) -> Option<Vec<u8>> {
         self.scraper.reducer.as_ref()?;

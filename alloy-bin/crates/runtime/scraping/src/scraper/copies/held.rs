@@ -2,21 +2,17 @@
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use super::{Member, message};
+use super::{DOUBT_MAX, LastSlot, Member, Orphan, message};
 use crate::reducer::Arrival;
 use crate::scraper::listed::Listed;
 use alloy_formats::SharedValues;
 use alloy_ownership::{Keeper, Recipient, Relay};
 use alloy_system::internal::{StatePool, StateShare};
-
-/// The time for which a copy is kept if only its target or only its owner is gone. After this time, queries no longer
-/// find a series even without a marker.
-const DOUBT_MAX: Duration = Duration::from_secs(300);
 
 /// The copies that other members have sent.
 pub(super) struct Held {
@@ -47,12 +43,6 @@ struct HeldCopy {
 struct HeldSeries {
     bytes: Bytes,
     _memory: StateShare,
-}
-
-/// A removed target whose owner has failed before it ended the series.
-pub(super) struct Orphan {
-    pub(super) target: Listed,
-    pub(super) series: Bytes,
 }
 
 impl Held {
@@ -109,8 +99,12 @@ impl Held {
             match (is_listed, copy.owner.is_in(&route)) {
                 (true, true) => copy.doubted_since = None,
                 (false, false) => {
-                    let series = copy.series.bytes.clone();
-                    orphans.extend(copy.target.map(|target| Orphan { target, series }));
+                    orphans.extend(copy.target.map(|target| Orphan {
+                        key,
+                        target,
+                        series: copy.series.bytes.clone(),
+                        last_slot: LastSlot::Copied,
+                    }));
                     continue;
                 }
                 // Other members own and follow the target now.
