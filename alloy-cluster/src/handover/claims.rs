@@ -220,12 +220,17 @@ impl Handover {
             && !self.members.has_joining_claimant()
             && !self.has_living_writer(key)
             && !self.is_from_disk(key);
+        let has_current_copy = self.table.has_state(key)
+            && self
+                .table
+                .get(key)
+                .is_some_and(|entry| !entry.has_missed_copies);
         if let Some(successor) = before.successor
             && owner != *self.members.me()
             && trusts_copy
         {
             // Without a copy, the member that is gone may have been the owner only in this node's view.
-            if successor == *self.members.me() && self.table.has_state(key) {
+            if successor == *self.members.me() && has_current_copy {
                 return self.start(now, key, Knowledge::Uncertain);
             }
             if self.members.is_other(&successor) {
@@ -517,6 +522,7 @@ impl Handover {
             let source = Source::Replica { heard: Some(now) };
             self.table
                 .keep_if_newer(now, key, Held { copy, source }, self.restart.history());
+            self.table.note_current_copy(key);
             let kept_term = self.table.copy(key).map(|kept| kept.version.term);
             are_all_kept &= kept_term == Some(term);
             if kept_term > Some(term) {
@@ -800,6 +806,49 @@ mod tests {
             let (kind, copy) = (AnswerKind::Idle, None);
             successor.handle_answer(now, &"c".into(), Answer { key, kind, copy });
             assert!(successor.table.is_running(key));
+        }
+    }
+
+    #[test]
+    fn a_member_that_is_the_successor_again_asks_the_others_unless_it_has_got_a_new_copy() {
+        for has_new_copy in [false, true] {
+            let now = Instant::now();
+            let mut successor = member("b", now);
+            successor.set_keys(now, 0..20);
+            let mut members = successor.members.view().members().to_vec();
+            members[1].phase = Phase::Active;
+            let mut set_phase_of_c = |successor: &mut Handover, number, phase| {
+                members[2].phase = phase;
+                successor.set_view(now, Arc::new(View::new(number, members.clone())));
+            };
+            let copy = |successor: &mut Handover, keys: &[Key]| {
+                let copy = Held::own(&"a".into(), Version::default(), Some("slot".into())).copy;
+                let copies = keys.iter().map(|key| (*key, copy.clone())).collect();
+                successor.handle_copies(now, &"a".into(), 1, copies);
+            };
+            set_phase_of_c(&mut successor, 2, Phase::Joining);
+            let is_of_a = |key: &Key| successor.table.owner(*key) == Some(&"a".into());
+            let keys = Vec::from_iter((0..20).filter(is_of_a));
+            copy(&mut successor, &keys);
+
+            set_phase_of_c(&mut successor, 3, Phase::Active);
+            let is_elsewhere = |key: &Key| {
+                !successor
+                    .table
+                    .get(*key)
+                    .unwrap()
+                    .seats
+                    .contains(&"b".into())
+            };
+            let (moved, kept): (Vec<Key>, Vec<Key>) = keys.into_iter().partition(is_elsewhere);
+            set_phase_of_c(&mut successor, 4, Phase::Leaving);
+            if has_new_copy {
+                copy(&mut successor, &moved);
+            }
+            members.remove(0);
+            successor.set_view(now, Arc::new(View::new(5, members)));
+            assert!(successor.table.is_running(kept[0]));
+            assert_eq!(successor.table.is_running(moved[0]), has_new_copy);
         }
     }
 

@@ -25,6 +25,8 @@ pub(super) struct Entry {
     pub(super) is_in_doubt: bool,
     /// True if a member that may have a state of the key is gone, until the key starts.
     pub(super) may_lack_state: bool,
+    /// True if this node has ceased to be the key's owner or successor since its last copy, so that later ones went to others.
+    pub(super) has_missed_copies: bool,
     /// The size of the smallest view since all members have answered that they do not act on the key, or 1 if they have not.
     pub(super) consenting: u16,
     pub(super) seats: SharedSeats,
@@ -167,6 +169,7 @@ impl Entry {
             wanted_at: now,
             is_in_doubt: false,
             may_lack_state: false,
+            has_missed_copies: false,
             consenting: 1,
             seats: SharedSeats::default(),
             role: Role::Idle,

@@ -66,6 +66,13 @@ pub(super) struct Seats {
 }
 
 impl Seats {
+    pub(super) fn contains(&self, name: &NodeName) -> bool {
+        self.successor
+            .iter()
+            .chain(&self.owner)
+            .any(|one| one == name)
+    }
+
     /// Returns the member that keeps a copy while `me` acts on the key. This is the successor, or if `me` is the
     /// successor, the owner that has not claimed the key yet.
     pub(super) fn keeper(&self, me: &NodeName) -> Option<&NodeName> {

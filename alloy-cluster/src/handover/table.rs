@@ -224,6 +224,7 @@ impl Table {
             return seats;
         }
         let before = Seats::clone(&entry.seats);
+        entry.has_missed_copies |= before.contains(&self.me) && !seats.contains(&self.me);
         entry.seats = self.seats.share(seats);
         if matches!(entry.role, Role::Acting)
             && entry.seats.keeper(&self.me) != before.keeper(&self.me)
@@ -271,6 +272,11 @@ impl Table {
         known(&mut self.entries, key).may_lack_state = true;
     }
 
+    /// Notes that the member that acts on the key sends its copies to this node.
+    pub(super) fn note_current_copy(&mut self, key: Key) {
+        known(&mut self.entries, key).has_missed_copies = false;
+    }
+
     /// Notes the number of members, this node included, that know that only this node acts on the key.
     pub(super) fn set_consenting(&mut self, key: Key, members: usize) {
         known(&mut self.entries, key).consenting = u16::try_from(members).unwrap_or(u16::MAX);
@@ -312,6 +318,7 @@ impl Table {
             .and_then(|claim| claim.attachment.take());
         let entry = known(&mut self.entries, key);
         let may_lack_state = std::mem::take(&mut entry.may_lack_state);
+        entry.has_missed_copies = false;
         let mut term = u64::from(knowledge == Knowledge::Certain && !may_lack_state);
         let mut origin = Origin::Fresh;
         let mut state = None;
