@@ -88,12 +88,17 @@ enum Cause {
 /// The items that are sent together from the start.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 enum Group {
-    /// The items of a target whose last scrape was late as a whole.
+    /// The items of a target that is behind another member, or whose last scrape was late as a whole.
     Overtaken(u64),
     #[default]
     Ordinary,
     /// Ordinary items of which it is known that their scrapes are not late as a whole.
     NotOvertaken,
+    /// The items of a target after its late scrapes. The endpoint has taken the `up` of the first scrape, which it also does
+    /// if another member has delivered that slot.
+    AfterLate {
+        taken_up: usize,
+    },
     Suspected,
     /// Known culprits, with the number of their request. They are not searched.
     Known(usize),
@@ -336,9 +341,7 @@ impl<'a> Search<'a> {
             self.give_up_culprit(part.ids[0], refused).await;
         } else if is_too_large {
             self.split(&part, in_order(&part.ids), Cause::TooLarge);
-        } else if part.group == Group::Ordinary
-            && let Some(rest) = self.skip_duplicate(&part.ids, refused).await?
-        {
+        } else if let Some(rest) = self.skip_duplicate(&part, refused).await? {
             self.parts.push_front(Part::new(part.ids, rest));
         } else if self.may_be_repeated(&part.ids, refused) {
             self.skip_stored().await?;
@@ -361,9 +364,8 @@ impl<'a> Search<'a> {
     }
 
     async fn skip_late(&mut self, part: Part) -> Result<(), Closing> {
-        self.give_up_late_scrapes(&part.ids).await?;
-        let rest = Part::new(part.ids, Group::NotOvertaken);
-        self.parts.push_front(rest);
+        let rest = self.give_up_late_scrapes(&part.ids).await?;
+        self.parts.push_front(Part::new(part.ids, rest));
         Ok(())
     }
 

@@ -6,7 +6,9 @@ use alloy_formats::SeriesList;
 use alloy_formats::telemetry::shared_lane;
 
 const LATE: (u16, &str) = (400, "out of order sample");
+const DUPLICATE: (u16, &str) = (400, "duplicate sample for timestamp");
 const METRICS: [&str; 4] = ["up", "a", "b", "c"];
+const REPORT: [&str; 2] = ["up", "scrape_duration_seconds"];
 
 struct Setup {
     store: Store,
@@ -36,13 +38,18 @@ impl Setup {
 
     /// Delivers the pieces, and returns the numbers of requests and of stored samples.
     async fn deliver(&self, pieces: &[Piece]) -> (usize, usize) {
+        self.deliver_and_leave(pieces, 0).await
+    }
+
+    /// Works like `deliver`. `left` is the number of all samples so far that count as sent by another member.
+    async fn deliver_and_leave(&self, pieces: &[Piece], left: u64) -> (usize, usize) {
         let before = (self.store.requests(), self.store.stored().len());
         self.outbox.accept(pieces).await.unwrap();
         bounded(self.outbox.flush(LONG)).await;
         let metrics = self.outbox.figures();
         assert_eq!(count(&metrics.sent_items), self.store.stored().len() as u64);
         assert_eq!(
-            count(&metrics.sent_items) + count(&metrics.rejected_items),
+            count(&metrics.sent_items) + count(&metrics.rejected_items) + left,
             count(&metrics.accepted_items)
         );
         (
@@ -142,9 +149,9 @@ async fn a_target_that_was_late_for_a_while_loses_no_later_scrape() {
 async fn slots_that_another_member_has_scraped_too_cost_no_later_sample() {
     let setup = Setup::new().await;
     let scrape = |time| page(shared_lane(7), time, &METRICS, 2);
-    setup.store.refuse(|sample| {
-        (sample.metric == "a" && sample.time < 4).then_some((400, "duplicate sample for timestamp"))
-    });
+    setup
+        .store
+        .refuse(|sample| (sample.metric == "a" && sample.time < 4).then_some(DUPLICATE));
     setup.deliver(&[scrape(1)]).await;
     setup.deliver(&[scrape(2)]).await;
     assert_eq!(setup.deliver(&[3, 4, 5].map(scrape)).await.1, 3 * 8 - 2);
@@ -170,10 +177,94 @@ async fn a_scrape_that_another_member_has_overtaken_is_not_searched() {
     assert_eq!(setup.deliver(&scrape(2)).await.1, 3);
 }
 
+/// Returns the scrapes of a shared target with 100 samples and a report.
+fn shared_scrapes(times: std::ops::Range<i64>) -> Vec<Piece> {
+    let scrape = |time| {
+        [
+            page(shared_lane(7), time, &["a", "b"], 50),
+            page(shared_lane(7), time, &REPORT, 1),
+        ]
+    };
+    times.flat_map(scrape).collect()
+}
+
+/// The other side of a split delivers each slot first, with the same `up`.
+#[tokio::test]
+async fn a_duplicate_slot_after_late_scrapes_is_not_searched() {
+    let setup = Setup::new().await;
+    let other_has_delivered = |slot| {
+        setup.store.refuse(move |sample| match sample.time {
+            time if time < slot => Some(LATE),
+            time if time == slot && sample.metric != "up" => Some(DUPLICATE),
+            _ => None,
+        });
+    };
+    other_has_delivered(2);
+    let (requests, stored) = setup.deliver_and_leave(&shared_scrapes(0..3), 101).await;
+    assert!(requests < 15 && stored == 1, "{requests}, {stored}");
+    other_has_delivered(5);
+    let (requests, stored) = setup.deliver_and_leave(&shared_scrapes(3..6), 202).await;
+    assert!(requests < 15 && stored == 1, "{requests}, {stored}");
+    // The other side no longer reaches the target, and delivers only reports.
+    let is_report = |sample: &Sample| REPORT.contains(&&*sample.metric);
+    setup
+        .store
+        .refuse(move |sample| (sample.time == 6 && is_report(sample)).then_some(LATE));
+    let page = setup.deliver_and_leave(&shared_scrapes(6..7), 202).await;
+    assert_eq!(page.1, 100);
+    // The other side has stopped.
+    let fresh = setup.deliver_and_leave(&shared_scrapes(7..9), 202).await;
+    assert_eq!(fresh.1, 2 * 102);
+    let next = setup.deliver_and_leave(&shared_scrapes(9..10), 202).await;
+    assert_eq!(next.1, 102);
+    setup.store.assert_order();
+}
+
+/// The other side could not reach the target in its last slot, so the endpoint has only its report.
+#[tokio::test]
+async fn a_slot_with_another_up_after_late_scrapes_loses_only_its_report() {
+    let setup = Setup::new().await;
+    setup.store.refuse(|sample| match sample.time {
+        0 | 1 => Some(LATE),
+        2 if REPORT.contains(&&*sample.metric) => Some(DUPLICATE),
+        _ => None,
+    });
+    assert_eq!(setup.deliver(&shared_scrapes(0..4)).await.1, 100 + 102);
+    setup.store.assert_order();
+}
+
+/// One series has a value for its timestamp already, but no other member has scraped the slot.
+#[tokio::test]
+async fn one_duplicate_sample_after_late_scrapes_costs_no_other_sample() {
+    let setup = Setup::new().await;
+    setup.store.refuse(|sample| match sample.time {
+        0 | 1 => Some(LATE),
+        2 if sample.metric == "a" && sample.index == 0 => Some(DUPLICATE),
+        _ => None,
+    });
+    assert_eq!(setup.deliver(&shared_scrapes(0..4)).await.1, 2 * 102 - 1);
+    setup.store.assert_order();
+}
+
+/// The other side delivers its next slot after the first answer. If it has only the report for that, the page is not late.
+#[tokio::test]
+async fn a_duplicate_that_becomes_late_is_searched_only_if_its_page_is_not_late() {
+    for is_page_late in [true, false] {
+        let setup = Setup::new().await;
+        let mut first_answer = Some(DUPLICATE);
+        setup.store.refuse(move |sample| {
+            let is_late = is_page_late || REPORT.contains(&&*sample.metric);
+            first_answer.take().or(is_late.then_some(LATE))
+        });
+        let (requests, stored) = setup.deliver(&shared_scrapes(0..1)).await;
+        assert_eq!(stored, if is_page_late { 0 } else { 100 });
+        assert!(requests < 20, "{requests} requests");
+    }
+}
+
 /// A member returns with 24 scrapes of 47 targets, and goes on after a pause.
 #[tokio::test]
 async fn an_overtaken_backlog_is_given_up_after_one_probe_for_each_scrape_and_kept() {
-    const REPORT: [&str; 2] = ["up", "scrape_duration_seconds"];
     let setup = Setup::with_requests_of(2000).await;
     setup
         .store

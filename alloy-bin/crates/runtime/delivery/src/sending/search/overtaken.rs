@@ -4,7 +4,7 @@
 
 use std::collections::HashSet;
 
-use super::{Group, Search};
+use super::{Group, Part, Search};
 use crate::Rejection;
 use crate::sending::delivery::{Closing, Refused, Sent};
 use crate::settings::policy::Protocol;
@@ -53,17 +53,23 @@ impl Search<'_> {
     /// another duration, and the same `up`. Returns the group of the rest, or `None` if these items are no such scrapes.
     pub(super) async fn skip_duplicate(
         &mut self,
-        ids: &[usize],
+        part: &Part,
         refused: &Refused,
     ) -> Result<Option<Group>, Closing> {
+        let taken_up = match part.group {
+            Group::Ordinary => None,
+            Group::AfterLate { taken_up } => Some(taken_up),
+            _ => return Ok(None),
+        };
         let all = &self.items.all;
-        let first = &all[ids[0]];
+        let first = all[part.ids[0]];
+        let target = first.source;
         let is_one_target =
-            is_shared_lane(first.source) && ids.iter().all(|id| all[*id].source == first.source);
+            is_shared_lane(target) && part.ids.iter().all(|id| all[*id].source == target);
         if refused.reason != Rejection::Duplicate || !is_one_target {
             return Ok(None);
         }
-        let mut scrape = ids.to_vec();
+        let mut scrape = Vec::from_iter(part.ids.iter().copied().chain(taken_up));
         scrape.retain(|id| all[*id].time_ms == first.time_ms);
         let Some((up, duration)) = self
             .only_sample(&scrape, "up")
@@ -71,8 +77,13 @@ impl Search<'_> {
         else {
             return Ok(None);
         };
-        let refusal = self.probe(duration).await?;
-        if refusal.is_some_and(|refusal| refusal.reason == Rejection::Duplicate) {
+        match self.probe(duration).await?.map(|refusal| refusal.reason) {
+            Some(Rejection::Duplicate) => {}
+            // The other member has delivered its next slot since the refusal.
+            Some(Rejection::OutOfOrder) => return Ok(Some(Group::Overtaken(target))),
+            _ => return Ok(Some(Group::NotOvertaken)),
+        }
+        if !self.items.all[up].is_settled {
             self.probe(up).await?;
         }
         if !self.items.all[up].is_settled {
@@ -146,8 +157,8 @@ impl Search<'_> {
             .into()
     }
 
-    /// Gives up the first scrapes among these items of one target, as far as they are late.
-    pub(super) async fn give_up_late_scrapes(&mut self, ids: &[usize]) -> Result<(), Closing> {
+    /// Gives up the first scrapes among these items of one target, as far as they are late. Returns the group of the rest.
+    pub(super) async fn give_up_late_scrapes(&mut self, ids: &[usize]) -> Result<Group, Closing> {
         let all = &self.items.all;
         let target = all[ids[0]].source;
         let mut ids = ids.to_vec();
@@ -157,7 +168,12 @@ impl Search<'_> {
         for scrape in Vec::from_iter(scrapes) {
             let probes = self.probes_for_scrape(scrape, is_after_late_one);
             let Some(refused) = self.are_late(&probes).await? else {
-                return Ok(());
+                return Ok(match self.only_sample(scrape, "up") {
+                    Some(up) if is_after_late_one && self.items.all[up].is_settled => {
+                        Group::AfterLate { taken_up: up }
+                    }
+                    _ => Group::NotOvertaken,
+                });
             };
             self.give_up(scrape, &refused).await;
             is_after_late_one = true;
@@ -167,7 +183,7 @@ impl Search<'_> {
             targets.clear();
         }
         targets.extend(is_after_late_one.then_some(target));
-        Ok(())
+        Ok(Group::NotOvertaken)
     }
 
     /// Returns the probes for one scrape. Other series than `up` can be late because a page has old timestamps.
