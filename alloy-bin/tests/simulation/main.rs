@@ -353,6 +353,55 @@ fn the_limits_excuse_nothing_without_their_facts() {
 
 #[test]
 #[ignore = "tests the checker; .ci/run has it"]
+fn a_late_scrape_is_excused_only_after_the_end_of_its_target() {
+    let text = "seed 8, 3 members, until 45000 ms";
+    let mut evidence = simulate(&Schedule::parse(text).unwrap()).evidence;
+    let late = Item { key: 3, number: 6 };
+    let history = &mut evidence.run(Stream::Samples).history;
+    history
+        .advances
+        .retain(|item, _| item.key != late.key || [4, 6].contains(&item.number));
+    history.advances.get_mut(&late).unwrap().at += 10_000;
+    let mut is_found = |last: u64| {
+        evidence.run(Stream::Samples).history.markers = vec![Item {
+            key: 3,
+            number: last,
+        }];
+        let violations = judge(&evidence, costs::rules).violations;
+        violations.iter().any(|one| one.starts_with("Samples Late"))
+    };
+    assert_eq!([5, 6, 7].map(&mut is_found), [false, true, true]);
+}
+
+#[test]
+#[ignore = "tests the checker; .ci/run has it"]
+fn a_wait_for_tcp_delays_only_the_targets_that_the_member_has_scraped_as_its_network_returned() {
+    let text = "seed 8, 3 members, until 75000 ms
+                15000 to 40000 ms: CutOff (0)";
+    let mut evidence = simulate(&Schedule::parse(text).unwrap()).evidence;
+    let run = evidence.run(Stream::Samples);
+    let by = *run.hits[0].processes.iter().next().unwrap();
+    let key = (0..).find(|key| !run.hits[0].keys.contains(key)).unwrap();
+    let is_delayed = |item: &Item| item.key == key && (41_000..60_000).contains(&item.due());
+    run.history.advances.retain(|item, _| !is_delayed(item));
+    let slot = Item::latest(key, 40_000).unwrap();
+    let mut is_late = |scraped_at: Ms, repeated_at: Ms| {
+        let run = evidence.run(Stream::Samples);
+        run.history.items.get_mut(&slot).unwrap().accepted = vec![Step { at: scraped_at, by }];
+        run.retransmissions = vec![Step {
+            at: repeated_at,
+            by,
+        }];
+        let violations = judge(&evidence, costs::rules).violations;
+        violations.iter().any(|one| one.starts_with("Samples Late"))
+    };
+    assert!(!is_late(40_100, 60_000));
+    assert!(is_late(44_000, 60_000));
+    assert!(is_late(40_100, 41_000));
+}
+
+#[test]
+#[ignore = "tests the checker; .ci/run has it"]
 fn a_split_excuses_the_markers_of_dropped_targets_only_on_a_side_without_another_discovery() {
     let evidence_of = |members: usize| {
         let text = format!(
