@@ -83,7 +83,6 @@ def arriving(job):
 
 def fill_budget(agent):
     """Lets the service grow, and returns the series that arrive."""
-    USERS["shop"] = 5
     wait_until("all series arrive", lambda: len(arriving("shop")) == 5 * PODS)
     USERS["shop"] = 40
     time.sleep(2)
@@ -145,6 +144,8 @@ def check_cluster():
 
 
 def check_alone():
+    # Series of a larger page would keep their room for 20 minutes.
+    USERS["shop"] = 5
     agent = Agent("alone", CONFIG)
     start(agent)
     known, since = fill_budget(agent), time.time()
