@@ -70,7 +70,7 @@ class Faults:
             event.end = time.time()
 
     def join(self, member: Member) -> None:
-        with member.lock:
+        with member.volume_lock, member.lock:
             self.start(
                 member,
                 next(
@@ -99,7 +99,8 @@ class Faults:
         return absence
 
     def restart(self, member: Member, how: signal.Signals, fault: Fault) -> None:
-        with member.lock:
+        volume = member.volume_lock if fault.kind in LOSES_VOLUME else contextlib.nullcontext()
+        with volume, member.lock:
             # A rolling restart that was delayed can come to a member that has left meanwhile.
             if self.is_gone(member):
                 return
@@ -137,7 +138,7 @@ class Faults:
     def fill_volume(self, member: Member, lasts_s: float) -> None:
         """Takes all free space, and whatever the agent frees."""
         path = member.volume / "filler"
-        with self.event("full disk", member.name):
+        with member.volume_lock, self.event("full disk", member.name):
             end = time.time() + lasts_s
             with path.open("wb", buffering=0) as filler:
                 while time.time() < end:

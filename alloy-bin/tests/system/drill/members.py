@@ -101,6 +101,8 @@ class Member(Program):
         self.host, self.log = ADDRESSES[name], LOGS / f"{name}.log"
         # Held by the fault that signals or starts the process.
         self.lock = threading.Lock()
+        # No agent can start on a new volume that is full. Delays can make such faults overlap, although their schedule does not.
+        self.volume_lock = threading.Lock()
         # Whether clients are sent to it, as by a Service of Kubernetes.
         self.is_in_service = False
         self.configure("first", 0)
