@@ -106,6 +106,8 @@ class Delay:
     end: float
     # If set, a sample is delayed only if an older one of its target was undelivered at this time.
     backlog_at: float | None = None
+    # Samples that were scraped before this time are not delayed.
+    scraped_since: float = -math.inf
 
 
 def budgets(hit: Hit, timeline: Timeline) -> list[Budget]:
@@ -606,17 +608,23 @@ def delays(hit: Hit, timeline: Timeline) -> list[Delay]:
             return [takeover(hit, timeline), retransmission(hit, timeline)]
         case "split":
             # When the sides meet, fresh samples wait until Prometheus has refused those that both have scraped.
-            meeting = Delay(timeline.scraped_by(hit), hit.end, hit.end + TAKEOVER_S)
+            targets = timeline.scraped_by(hit)
+            meeting = Delay(targets, hit.end, hit.end + TAKEOVER_S, scraped_since=hit.begin)
             waits = waits_across_split(hit, timeline)
             return [Delay(hit.targets, hit.begin, hit.begin + TAKEOVER_S), *waits, meeting]
         case "full disk":
             times = [at for at in attempts(hit, timeline) if holds_targets(hit, timeline, at)]
-            moves = [Delay(hit.targets, at, at + TAKEOVER_S) for at in times]
+            # The member still delivers what it has stored before.
+            moves = [Delay(hit.targets, at, at + TAKEOVER_S, scraped_since=at - 1) for at in times]
             return [*moves, *waits_for_taker(hit, timeline)]
         case "targets unlisted":
             until = taken_over(hit, timeline)
             return [
-                Delay(frozenset({target}), hit.begin, min(until, pause.end + INTERVAL_S))
+                Delay(
+                    frozenset({target}),
+                    max(hit.begin, pause.begin),
+                    min(until, pause.end + INTERVAL_S),
+                )
                 for target in hit.targets
                 for pause in timeline.pauses(hit, target)
             ]

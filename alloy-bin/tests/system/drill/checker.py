@@ -11,8 +11,8 @@ from .budgets import Budget, budgets, delays, repeated_pushes
 from .differences import Difference, Harm
 from .discovery_limits import discovery_limits
 from .evidence import INTERVAL_S, TARGETS, Arrival, Evidence
-from .hits import Timeline
-from .limits import DELAY_S
+from .hits import FAILED, Timeline
+from .limits import DELAY_S, DETECTION_S
 from .partition_limits import partition_limits
 from .restart_delays import restart_delays
 from .restart_limits import restart_limits
@@ -120,20 +120,30 @@ class Checker:
     def deadline(self, due: float, target: int, older_delivered: float, scrape: Arrival) -> float:
         """Returns the time by which Prometheus has to get fresh data of a target that is due.
 
-        Once a sample is scraped and the older ones are delivered, new faults of other members do not delay it. They do if a
-        fault of the endpoint or of its own member has made it part of a backlog.
+        Once a sample is scraped and the older ones are delivered, new faults do not delay it. They do if an earlier
+        fault of the endpoint or of its own member has made it part of a backlog. While that member runs and has that
+        backlog, only further faults of the two count.
         """
         until, sendable = due, max(scrape.at, older_delivered) + DELAY_S
+        # A sample can wait for the report of a member until the failure of that member is noticed.
+        noticed, is_in_backlog = -math.inf, False
+        ends = self.timeline.during(scrape.at, math.inf, "stopped", *FAILED)
+        moved = min((one.begin for one in ends if scrape.member in one.members), default=math.inf)
         for delay, hit in self.delays:
             if delay.backlog_at is not None and older_delivered < delay.backlog_at:
+                continue
+            if scrape.at < delay.scraped_since:
                 continue
             if target not in delay.targets or delay.begin > until + DELAY_S:
                 continue
             is_on_its_way = hit.kind in OF_ENDPOINT or scrape.member in hit.members
-            if is_on_its_way and hit.end > scrape.at:
-                sendable = math.inf
-            if delay.begin <= sendable:
+            if is_on_its_way and hit.end > scrape.at and delay.begin <= max(sendable, noticed):
+                is_in_backlog = True
+            hits_backlog = is_in_backlog and (is_on_its_way or moved <= delay.begin)
+            if delay.begin <= sendable or hits_backlog:
                 until = max(until, delay.end)
+                if hit.kind in (*FAILED, "split"):
+                    noticed = max(noticed, hit.begin + DETECTION_S + DELAY_S)
         until += DELAY_S
         # The time in which the machine stood still does not count.
         for stall in self.stalls:
