@@ -72,7 +72,8 @@ def lines_without_position(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
     """All members that save a file's position lose their volumes, before the others can notice the first loss and copy it again."""
     losses = timeline.during(hit.begin - DETECTION_S - LAST_S, hit.end, "volume lost")
     if own(hit, losses) and len({loss.members for loss in losses}) >= POSITION_HOLDERS:
-        lines = items_in(hit.end - min(timeline.evidence.lines.values()), LINE_S)
+        until = min(hit.end, timeline.evidence.end)
+        lines = items_in(until - min(timeline.evidence.lines.values()), LINE_S)
         yield grant(hit.cause(table.NO_POSITION), Harm.LINE_REREAD, lines, hit.begin)
 
 
