@@ -333,7 +333,9 @@ def cut_off(hit: Hit, timeline: Timeline) -> list[Budget]:
         as_in_split = [*rereading(hit, timeline), *adopted_backlog(hit, timeline)]
     # TCP still delivers the request that was under way. It doubles its pauses, so that takes at most as long as the fault.
     cause, spans = hit.cause(table.RETURN), items_in(LAST_S, SPAN_S)
-    resent = grant(cause, Harm.SPAN_DOUBLED, spans, hit.end, members=hit.members, across=hit.begin)
+    # The first packets pass just before the drill notes the end.
+    back = hit.end - FLIGHT_S
+    resent = grant(cause, Harm.SPAN_DOUBLED, spans, back, members=hit.members, across=hit.begin)
     return [*as_in_split, resent, *backlog_beside_full_disks(hit, timeline)]
 
 
