@@ -1,5 +1,6 @@
 """The budgets for what a member cannot know during a partition. Each needs its facts in the evidence."""
 
+import dataclasses
 import itertools
 from collections.abc import Iterator
 
@@ -9,6 +10,7 @@ from .differences import Harm
 from .evidence import INTERVAL_S, LINE_S
 from .hits import ALL_TARGETS, STEP_S, Hit, Timeline
 from .limits import DETECTION_S, FLIGHT_S, ISOLATION_S, LAST_S
+from .schedule import NAMES
 
 # No member notices a split sooner than this.
 NOTICED_S_MIN = 1
@@ -16,6 +18,7 @@ NOTICED_S_MIN = 1
 
 def partition_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
     if hit.kind == "split":
+        yield from last_data_of_other_side(hit)
         yield from overtaken_markers(hit, timeline)
         yield from spans_without_answer(hit, timeline)
         yield from waiting_counts(hit, timeline)
@@ -23,6 +26,16 @@ def partition_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         yield from failed_scrapes(hit, timeline)
         yield from failed_scrapes_after_start(hit, timeline)
         yield from lines_at_stop(hit, timeline)
+
+
+def last_data_of_other_side(hit: Hit) -> Iterator[Budget]:
+    """A schedule names one side of a split, and `death` has its last data. The other side has no copy or report of its own last data either."""
+    cause, others = hit.cause(table.SPLIT), frozenset(NAMES) - hit.members
+    first, last = hit.begin - LAST_S, hit.begin + FLIGHT_S
+    scrapes, spans = items_in(last - first, INTERVAL_S), items_in(last - first, SPAN_S)
+    yield grant(cause, Harm.SCRAPE_LOST, scrapes, first, last, members=others, needs_refusal=True)
+    sent = grant(cause, Harm.SPAN_DOUBLED, spans, first, last, members=others, across=hit.begin)
+    yield dataclasses.replace(sent, side=hit.members)
 
 
 def overtaken_markers(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
