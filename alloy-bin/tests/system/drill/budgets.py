@@ -442,7 +442,10 @@ def adopted_backlog(hit: Hit, timeline: Timeline) -> list[Budget]:
     """
     found = []
     for outage in timeline.during(hit.begin - SPAN_RETRY_S, hit.begin, "endpoint away"):
-        first = outage.begin - DECISION_WAIT_S - LAST_S
+        # A member that is stalled as the outage begins has sent nothing since its stall began.
+        stalls = timeline.during(outage.begin, outage.begin, "stalled")
+        since = min([outage.begin - LAST_S, *(stall.begin - 1 for stall in stalls)])
+        first = since - DECISION_WAIT_S
         if outage.end < hit.end + DETECTION_S:
             spans = items_in(hit.begin - first, SPAN_S)
             budget = grant(hit.cause(table.SPLIT), Harm.SPAN_DOUBLED, spans, first, hit.begin)

@@ -7,6 +7,7 @@ from . import table
 from .budgets import (
     POSITION_HOLDERS,
     SPAN_S,
+    STALL_DECISION_S,
     TRACES,
     Budget,
     grant,
@@ -66,6 +67,11 @@ def backlog_with_lost_holder(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
             members = len(timeline.present(outage.begin))
             traces = items_in(hit.begin - first, TRACE_S * members)
             yield from lost_traces(cause, traces, first)
+            # The traces that it had at a stall join the backlog if it decides on them in the outage.
+            stalls = timeline.during(outage.begin - STALL_DECISION_S, outage.begin, "stalled")
+            for stall in own(hit, stalls):
+                begin, end = stall.begin - DECISION_WAIT_S - FLIGHT_S, stall.begin + FLIGHT_S
+                yield from lost_traces(cause, TRACES, begin, end)
 
 
 def lines_without_position(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
