@@ -26,6 +26,7 @@ def partition_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         yield from failed_scrapes(hit, timeline)
         yield from failed_scrapes_after_start(hit, timeline)
         yield from lines_at_stop(hit, timeline)
+        yield from delta_on_both_sides(hit, timeline)
 
 
 def last_data_of_other_side(hit: Hit) -> Iterator[Budget]:
@@ -110,6 +111,26 @@ def failed_scrapes_after_start(hit: Hit, timeline: Timeline) -> Iterator[Budget]
             slots = items_in(hit.end - max(first, hit.begin - INTERVAL_S), INTERVAL_S)
             if slots > 0:
                 yield grant(hit.cause(table.LONE_SIDE), Harm.FALSE_DOWN, slots, first)
+
+
+def delta_on_both_sides(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """A delta waits in a stalled member that is cut off when it continues. That member and the owner both write a total for it.
+
+    If the store keeps the lower one, the owner's next total counts its earlier deltas again.
+    """
+    evidence = timeline.evidence
+    for stall in timeline.during(hit.begin, hit.begin, "stalled"):
+        if stall.members != hit.members or stall.end > hit.end:
+            continue
+        for (push, _), (after, _) in itertools.pairwise(evidence.deltas):
+            totals = {
+                sample.value
+                for write in evidence.writes
+                for sample in write.samples
+                if sample.name == "orders_total" and round(sample.at - push.at, 3) == 0
+            }
+            if push.was_repeated and stall.begin <= push.at <= hit.begin and len(totals) > 1:
+                yield grant(hit.cause(table.SPLIT), Harm.DELTA_DOUBLED, 1, after.at, after.at)
 
 
 def lines_at_stop(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
