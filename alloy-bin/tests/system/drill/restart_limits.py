@@ -1,6 +1,7 @@
 """The budgets for what a member keeps on its volume when it ends, or lacks when it starts. Each needs its facts in the evidence."""
 
 import dataclasses
+import itertools
 from collections.abc import Iterator
 
 from . import table
@@ -30,6 +31,7 @@ def restart_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         yield from traces_of_earlier_kills(hit, timeline)
         yield from backlog_with_lost_holder(hit, timeline)
         yield from lines_without_position(hit, timeline)
+        yield from lines_behind_full_disk(hit, timeline)
     if hit.kind == "stopped":
         yield from backlog_of_last_starter(hit, timeline)
         yield from unreported_backlog(hit, timeline)
@@ -72,6 +74,16 @@ def backlog_with_lost_holder(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
             for stall in own(hit, stalls):
                 begin, end = stall.begin - DECISION_WAIT_S - FLIGHT_S, stall.begin + FLIGHT_S
                 yield from lost_traces(cause, TRACES, begin, end)
+
+
+def lines_behind_full_disk(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """A member is killed while its disk is full and no other member runs, so nobody has saved its last positions."""
+    disks = own(hit, timeline.during(hit.begin, hit.begin, "full disk"))
+    for disk, alone in itertools.product(disks, timeline.times_alone(*hit.members)):
+        if alone.covers(hit.begin, after_s=FLIGHT_S) and not timeline.present(hit.begin):
+            first, last = max(disk.begin, alone.begin) - FLIGHT_S, hit.begin + FLIGHT_S
+            cause, lines = hit.cause(table.NO_POSITION), items_in(last - first, LINE_S)
+            yield grant(cause, Harm.LINE_REREAD, lines, first, last, members=hit.members)
 
 
 def lines_without_position(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
