@@ -32,10 +32,13 @@ def restart_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         yield from backlog_with_lost_holder(hit, timeline)
         yield from lines_without_position(hit, timeline)
         yield from lines_behind_full_disk(hit, timeline)
+    if hit.kind == "starting":
+        yield from decisions_of_stopped_members(hit, timeline)
     if hit.kind == "stopped":
         yield from backlog_of_last_starter(hit, timeline)
         yield from unreported_backlog(hit, timeline)
         yield from backlog_on_lost_volume(hit, timeline)
+        yield from decisions_on_lost_volume(hit, timeline)
         yield from traces_of_member_that_is_cut_off(hit, timeline)
         yield from series_of_unclaimed_targets(hit, timeline)
 
@@ -74,6 +77,18 @@ def backlog_with_lost_holder(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
             for stall in own(hit, stalls):
                 begin, end = stall.begin - DECISION_WAIT_S - FLIGHT_S, stall.begin + FLIGHT_S
                 yield from lost_traces(cause, TRACES, begin, end)
+
+
+def decisions_of_stopped_members(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """A new member starts while all others are stopped. It cannot know that they have sampled a trace whose rest it gets."""
+    is_new = not own(hit, timeline.during(timeline.evidence.begin, hit.begin, "stopped", "killed"))
+    if not is_new or timeline.present(hit.begin) - hit.members:
+        return
+    for trace in timeline.evidence.traces:
+        for first, rest in itertools.pairwise(trace.spans):
+            at = rest.acknowledged
+            if first.acknowledged < hit.begin <= at and timeline.present(at) == hit.members:
+                yield grant(table.Cause(table.SAMPLING, at, at), Harm.TRACE_INCOMPLETE, 1, at, at)
 
 
 def lines_behind_full_disk(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
@@ -139,6 +154,18 @@ def backlog_on_lost_volume(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
     for harm, pause_s in ((Harm.COUNT_LOST, SPAN_S), (Harm.DELTA_LOST, DELTA_S)):
         begin = outage.begin - LAST_S
         yield grant(cause, harm, items_in(end - begin, pause_s), begin, end)
+
+
+def decisions_on_lost_volume(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """The only running member samples a trace, stops and loses its volume. Nobody knows that decision when the rest of the trace comes."""
+    losses = own(hit, timeline.during(hit.begin, hit.end, "volume lost"))
+    if not losses or timeline.present(losses[0].begin):
+        return
+    for trace in timeline.evidence.traces:
+        for first, rest in itertools.pairwise(trace.spans):
+            at, was_alone = rest.acknowledged, timeline.present(first.acknowledged) == hit.members
+            if first.acknowledged <= hit.begin < at and was_alone:
+                yield grant(table.Cause(table.SAMPLING, at, at), Harm.TRACE_INCOMPLETE, 1, at, at)
 
 
 def traces_of_member_that_is_cut_off(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
