@@ -139,21 +139,33 @@ def unreported_backlog(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
 def backlog_on_lost_volume(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
     """A member stops in an outage, nobody can take its backlog, and it loses its volume."""
     outage = outage_of_lost_volume(hit, timeline)
-    if not outage or not (do_all_stop(hit, timeline) or is_split_off_without_holder(hit, timeline)):
+    if not outage or (since := uncopied_since(hit, outage, timeline)) is None:
         return
     # The member goes on scraping until it knows that nobody claims its targets.
     gone = table.Cause(table.NO_COPY, min(end_of_process(hit, timeline), outage.end), hit.end)
-    first = outage.begin - INTERVAL_S - FLIGHT_S
+    first = since - INTERVAL_S - FLIGHT_S
     scrapes = items_in(gone.begin - first, INTERVAL_S)
     yield grant(gone, Harm.SCRAPE_LOST, scrapes, first, members=hit.members)
     yield grant(gone, Harm.MARKER_LOST, 1, first, members=hit.members)
     cause, end = hit.cause(table.NO_COPY), hit.begin + FLIGHT_S
     # The drill does not see which member has a trace or a total.
-    pushed = outage.begin - DECISION_WAIT_S - LAST_S
+    pushed = since - DECISION_WAIT_S - LAST_S
     yield from lost_traces(cause, items_in(end - pushed, TRACE_S), pushed, end)
+    yield from spans_of_split_traces(hit, timeline, pushed)
     for harm, pause_s in ((Harm.COUNT_LOST, SPAN_S), (Harm.DELTA_LOST, DELTA_S)):
-        begin = outage.begin - LAST_S
+        begin = since - LAST_S
         yield grant(cause, harm, items_in(end - begin, pause_s), begin, end)
+
+
+def spans_of_split_traces(hit: Hit, timeline: Timeline, since: float) -> Iterator[Budget]:
+    """A lost volume has only one span of a trace if the other side of a split has got the other one."""
+    for split in timeline.during(hit.begin, hit.begin, "split"):
+        is_inside = hit.members <= split.members
+        for trace in timeline.evidence.traces:
+            near = [push for push in trace.spans if (push.member in split.members) == is_inside]
+            if len(near) == 1 and max(since, split.begin) <= near[0].acknowledged <= hit.begin:
+                at, members = near[0].acknowledged, frozenset({near[0].member})
+                yield grant(hit.cause(table.NO_COPY), Harm.SPAN_LOST, 1, at, at, members=members)
 
 
 def decisions_on_lost_volume(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
@@ -195,9 +207,30 @@ def outage_of_lost_volume(hit: Hit, timeline: Timeline) -> Hit | None:
     return next(iter(timeline.during(hit.begin, hit.begin, "endpoint away")), None)
 
 
+def uncopied_since(hit: Hit, outage: Hit, timeline: Timeline) -> float | None:
+    """Returns the beginning of the data that stays on the volume of a member that stops in an outage, if no member can take it."""
+    # A member that was cut off as the outage began has had its backlog since that cut.
+    cuts = own(hit, timeline.during(outage.begin, outage.begin, "cut off"))
+    since = min(fault.begin for fault in (outage, *cuts))
+    if do_all_stop(hit, timeline) or is_split_off_without_holder(hit, timeline):
+        return since
+    # All members on its side stop within a second. The other side can have a copy of the data from before the split.
+    running = running_after(hit, timeline)
+    for split in timeline.during(hit.begin, hit.begin, "split"):
+        side = running & split.members if hit.members <= split.members else running - split.members
+        if not side and split.end >= end_of_process(hit, timeline):
+            return max(since, split.begin)
+    return None
+
+
 def do_all_stop(hit: Hit, timeline: Timeline) -> bool:
     """Says whether all other members stop within a second."""
-    return not timeline.present(hit.begin + 1) | timeline.members_in(hit.begin + 1, *FAILED)
+    return not running_after(hit, timeline)
+
+
+def running_after(hit: Hit, timeline: Timeline) -> set[str]:
+    """Returns the members that have not stopped a second after this one."""
+    return timeline.present(hit.begin + 1) | timeline.members_in(hit.begin + 1, *FAILED)
 
 
 def is_split_off_without_holder(hit: Hit, timeline: Timeline) -> bool:
