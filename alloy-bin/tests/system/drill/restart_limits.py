@@ -24,6 +24,8 @@ from .limits import DETECTION_S, FLIGHT_S, LAST_S
 START_DECISION_S = 10
 # The time for which a member that leaves waits until the others have claimed its targets.
 CLAIM_WAIT_S = 10
+# The time for which a member that leaves offers its undecided traces to one that refuses them. It then hands over its backlog of spans.
+TRACE_OFFER_S = 5
 
 
 def restart_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
@@ -39,6 +41,7 @@ def restart_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         yield from unreported_backlog(hit, timeline)
         yield from backlog_on_lost_volume(hit, timeline)
         yield from decisions_on_lost_volume(hit, timeline)
+        yield from spans_behind_refused_traces(hit, timeline)
         yield from traces_of_member_that_is_cut_off(hit, timeline)
         yield from series_of_unclaimed_targets(hit, timeline)
 
@@ -178,6 +181,20 @@ def decisions_on_lost_volume(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
             at, was_alone = rest.acknowledged, timeline.present(first.acknowledged) == hit.members
             if first.acknowledged <= hit.begin < at and was_alone:
                 yield grant(table.Cause(table.SAMPLING, at, at), Harm.TRACE_INCOMPLETE, 1, at, at)
+
+
+def spans_behind_refused_traces(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """A member stops in an outage and loses its volume. All others stop while it offers its traces to one with a full disk."""
+    outage = outage_of_lost_volume(hit, timeline)
+    if not outage or do_all_stop(hit, timeline):
+        return
+    if timeline.members_in(hit.begin, "full disk") - hit.members:
+        stops = timeline.during(hit.begin, hit.begin + TRACE_OFFER_S, "stopped")
+        if do_all_stop(stops[-1], timeline) and stops[-1].begin < end_of_process(hit, timeline):
+            begin, end = outage.begin - DECISION_WAIT_S - LAST_S, hit.begin + FLIGHT_S
+            yield from lost_traces(
+                hit.cause(table.NO_COPY), items_in(end - begin, TRACE_S), begin, end
+            )
 
 
 def traces_of_member_that_is_cut_off(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
