@@ -9,10 +9,11 @@ from .budgets import (
     Budget,
     grant,
     items_in,
+    taken_over,
 )
 from .differences import Harm
 from .evidence import INTERVAL_S
-from .hits import Hit, Timeline
+from .hits import FAILED, Hit, Timeline
 from .limits import DETECTION_S
 from .restart_limits import own
 
@@ -20,8 +21,31 @@ from .restart_limits import own
 def discovery_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
     if hit.kind == "stopped":
         yield from targets_that_count_as_removed(hit, timeline)
+    if hit.kind in FAILED:
+        yield from targets_unknown_to_successor(hit, timeline)
     if hit.kind == "targets unlisted":
         yield from series_unknown_to_starter(hit, timeline)
+
+
+def targets_unknown_to_successor(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """A member fails, and the next one in rank has dropped its target. The others wait for that one as for any owner without it.
+
+    The drill does not see the ranks. But that member scrapes the target once it lists it again.
+    """
+    for dropped in timeline.during(hit.begin, hit.begin + DETECTION_S, "targets unlisted"):
+        until = taken_over(dropped, timeline)
+        if dropped.members == hit.members or until <= hit.begin:
+            continue
+        regained = frozenset(
+            answer.target
+            for answer in timeline.evidence.answers
+            if answer.member in dropped.members and answer.at >= dropped.end
+        )
+        cause, targets = table.Cause(table.OVERLAP, hit.begin, until), hit.targets & regained
+        slots = items_in(until - hit.begin, INTERVAL_S)
+        yield grant(cause, Harm.SLOT_MISSED, slots, hit.begin, until, targets=targets)
+        cause = table.Cause(table.UNABLE_OWNER, hit.begin, until)
+        yield grant(cause, Harm.MARKER_LOST, 1, hit.begin, until + INTERVAL_S, targets=targets)
 
 
 def series_unknown_to_starter(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
