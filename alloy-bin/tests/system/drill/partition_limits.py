@@ -27,6 +27,7 @@ def partition_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         yield from failed_scrapes_after_start(hit, timeline)
         yield from lines_at_stop(hit, timeline)
         yield from delta_on_both_sides(hit, timeline)
+        yield from delta_before_meeting(hit, timeline)
 
 
 def last_data_of_other_side(hit: Hit) -> Iterator[Budget]:
@@ -131,6 +132,16 @@ def delta_on_both_sides(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
             }
             if push.was_repeated and stall.begin <= push.at <= hit.begin and len(totals) > 1:
                 yield grant(hit.cause(table.SPLIT), Harm.DELTA_DOUBLED, 1, after.at, after.at)
+
+
+def delta_before_meeting(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """The network of a member returns while it is stalled. When it continues, it is still alone, and adds up a delta that has waited."""
+    for stall in timeline.during(hit.end, hit.end, "stalled"):
+        for push, _ in timeline.evidence.deltas:
+            has_waited = push.at <= stall.end <= push.acknowledged + FLIGHT_S
+            if stall.members == hit.members and push.member in hit.members and has_waited:
+                cause, at = table.Cause(table.SPLIT, hit.begin, stall.end), push.at
+                yield grant(cause, Harm.DELTA_LOST, 1, at, at, members=hit.members)
 
 
 def lines_at_stop(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
