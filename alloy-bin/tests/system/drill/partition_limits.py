@@ -9,7 +9,7 @@ from .budgets import SPAN_S, Budget, grant, items_in
 from .differences import Harm
 from .evidence import INTERVAL_S, LINE_S
 from .hits import ALL_TARGETS, STEP_S, Hit, Timeline
-from .limits import DETECTION_S, FLIGHT_S, ISOLATION_S, LAST_S
+from .limits import DETECTION_S, FLIGHT_S, ISOLATION_S, LAST_S, TAKEOVER_S
 from .schedule import NAMES
 
 # No member notices a split sooner than this.
@@ -19,6 +19,7 @@ NOTICED_S_MIN = 1
 def partition_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
     if hit.kind == "split":
         yield from last_data_of_other_side(hit)
+        yield from backlog_without_answers(hit, timeline)
         yield from overtaken_markers(hit, timeline)
         yield from spans_without_answer(hit, timeline)
         yield from waiting_counts(hit, timeline)
@@ -38,6 +39,14 @@ def last_data_of_other_side(hit: Hit) -> Iterator[Budget]:
     yield grant(cause, Harm.SCRAPE_LOST, scrapes, first, last, members=others, needs_refusal=True)
     sent = grant(cause, Harm.SPAN_DOUBLED, spans, first, last, members=others, across=hit.begin)
     yield dataclasses.replace(sent, side=hit.members)
+
+
+def backlog_without_answers(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """Lost answers cause a backlog until the next retry, as an outage does. The other side may send newer samples first."""
+    for lost in timeline.during(hit.begin, hit.end, "answers lost"):
+        first, last = max(hit.begin, lost.begin), min(hit.end, lost.end + TAKEOVER_S)
+        cause, scrapes = hit.cause(table.SPLIT), items_in(last - first, INTERVAL_S)
+        yield grant(cause, Harm.SCRAPE_LOST, scrapes, first, last, needs_refusal=True)
 
 
 def overtaken_markers(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
