@@ -8,7 +8,7 @@ from . import table
 from .budgets import SPAN_S, Budget, grant, items_in
 from .differences import Harm
 from .evidence import INTERVAL_S, LINE_S
-from .hits import ALL_TARGETS, STEP_S, Hit, Timeline
+from .hits import ALL_TARGETS, DOWN, STEP_S, Hit, Timeline
 from .limits import DETECTION_S, FLIGHT_S, ISOLATION_S, LAST_S, TAKEOVER_S
 from .schedule import NAMES
 
@@ -62,9 +62,18 @@ def overtaken_markers(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
             recent = [one for one in answers if one.at >= hit.begin - INTERVAL_S or one == last]
             witnesses = {one.member for one in recent if one.generation() == last.generation()}
             ends = [next((one for one in later if one.member == name), None) for name in witnesses]
-            if any(ends) and not any(end and end.number in evidence.samples for end in ends):
+            stored = [end for end in ends if end and end.number in evidence.samples]
+            # A restart of all members forgets the series, so no later scrape has its marker.
+            if any(ends) and all(have_all_ended(timeline, after.at, end.at) for end in stored):
                 only = frozenset({target})
                 yield grant(cause, Harm.MARKER_LOST, 1, after.at, after.at, targets=only)
+
+
+def have_all_ended(timeline: Timeline, begin: float, end: float) -> bool:
+    """Says whether all members were stopped at once between these times."""
+    stops = timeline.during(begin, end, "stopped")
+    moments = (stop.begin + FLIGHT_S for stop in stops if stop.begin >= begin)
+    return any(timeline.members_in(at, *DOWN) == set(NAMES) for at in moments)
 
 
 def spans_without_answer(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
