@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from . import table
 from .budgets import SPAN_S, Budget, grant, items_in
 from .differences import Harm
-from .evidence import INTERVAL_S, LINE_S
+from .evidence import DECISION_WAIT_S, INTERVAL_S, LINE_S, SPAN_RETRY_S
 from .hits import ALL_TARGETS, DOWN, STEP_S, Hit, Timeline
 from .limits import DETECTION_S, FLIGHT_S, ISOLATION_S, LAST_S, TAKEOVER_S
 from .schedule import NAMES
@@ -27,6 +27,7 @@ def partition_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         yield from failed_scrapes(hit, timeline)
         yield from failed_scrapes_after_start(hit, timeline)
         yield from lines_at_stop(hit, timeline)
+        yield from requests_with_backlog(hit, timeline)
         yield from delta_on_both_sides(hit, timeline)
         yield from delta_before_meeting(hit, timeline)
 
@@ -160,6 +161,16 @@ def delta_before_meeting(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
             if stall.members == hit.members and push.member in hit.members and has_waited:
                 cause, at = table.Cause(table.SPLIT, hit.begin, stall.end), push.at
                 yield grant(cause, Harm.DELTA_LOST, 1, at, at, members=hit.members)
+
+
+def requests_with_backlog(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """A member is cut off with the backlog of an outage, so its running requests hold that backlog. TCP delivers them after the holder has."""
+    for outage in timeline.during(hit.begin - SPAN_RETRY_S, hit.begin, "endpoint away"):
+        # `cut_off` has the spans of the last seconds.
+        spans = items_in(hit.begin - outage.begin + DECISION_WAIT_S, SPAN_S)
+        cause, back = hit.cause(table.RETURN), hit.end - FLIGHT_S
+        sent = grant(cause, Harm.SPAN_DOUBLED, spans, back, members=hit.members, across=hit.begin)
+        yield dataclasses.replace(sent, side=hit.members)
 
 
 def lines_at_stop(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
