@@ -28,6 +28,7 @@ def partition_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         yield from failed_scrapes_after_start(hit, timeline)
         yield from lines_at_stop(hit, timeline)
         yield from requests_with_backlog(hit, timeline)
+        yield from decision_out_of_reach(hit, timeline)
         yield from delta_on_both_sides(hit, timeline)
         yield from delta_before_meeting(hit, timeline)
 
@@ -171,6 +172,20 @@ def requests_with_backlog(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         cause, back = hit.cause(table.RETURN), hit.end - FLIGHT_S
         sent = grant(cause, Harm.SPAN_DOUBLED, spans, back, members=hit.members, across=hit.begin)
         yield dataclasses.replace(sent, side=hit.members)
+
+
+def decision_out_of_reach(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """The rest of a trace waits in a stalled member. When that one continues, a member that may have sampled the trace is cut off."""
+    for stall in timeline.during(hit.begin, hit.begin, "stalled"):
+        if stall.members == hit.members or stall.end > hit.end:
+            continue
+        for trace in timeline.evidence.traces:
+            for first, rest in itertools.pairwise(trace.spans):
+                at = rest.acknowledged
+                has_waited = rest.member in stall.members and rest.at <= stall.end <= at + FLIGHT_S
+                if has_waited and first.acknowledged <= hit.begin:
+                    cause = table.Cause(table.SAMPLING, at, at)
+                    yield grant(cause, Harm.TRACE_INCOMPLETE, 1, at, at, members=stall.members)
 
 
 def lines_at_stop(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
