@@ -25,6 +25,7 @@ def discovery_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         yield from targets_unknown_to_successor(hit, timeline)
     if hit.kind == "targets unlisted":
         yield from series_unknown_to_starter(hit, timeline)
+        yield from markers_of_lone_leaver(hit, timeline)
 
 
 def targets_unknown_to_successor(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
@@ -60,6 +61,16 @@ def series_unknown_to_starter(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
                 cause = table.Cause(table.UNABLE_OWNER, hit.begin, after.at)
                 only = frozenset({target})
                 yield grant(cause, Harm.MARKER_LOST, 1, after.at, after.at, targets=only)
+
+
+def markers_of_lone_leaver(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """A member that is leaving still ends the targets that its discovery drops, if it has no other member to ask."""
+    refreshed = hit.begin + INTERVAL_S
+    for leaving in own(hit, timeline.during(hit.begin, refreshed, "leaving")):
+        first, last = max(hit.begin, leaving.begin), min(refreshed, leaving.end)
+        if own(hit, timeline.during(first, first, "split", "cut off")):
+            cause = hit.cause(table.LONE_OWNER)
+            yield grant(cause, Harm.FALSE_MARKER, 1, first, last, members=hit.members)
 
 
 def targets_that_count_as_removed(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
