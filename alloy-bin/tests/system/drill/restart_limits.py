@@ -150,6 +150,9 @@ def backlog_on_lost_volume(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
     scrapes = items_in(gone.begin - first, INTERVAL_S)
     yield grant(gone, Harm.SCRAPE_LOST, scrapes, first, members=hit.members)
     yield grant(gone, Harm.MARKER_LOST, 1, first, members=hit.members)
+    if givers := givers_of_backlogs(hit, outage, timeline):
+        lost = grant(gone, Harm.SCRAPE_LOST, scrapes, first, members=givers)
+        yield dataclasses.replace(lost, only=givers | hit.members)
     cause, end = hit.cause(table.NO_COPY), hit.begin + FLIGHT_S
     # The drill does not see which member has a trace or a total.
     pushed = since - DECISION_WAIT_S - LAST_S
@@ -158,6 +161,16 @@ def backlog_on_lost_volume(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
     for harm, pause_s in ((Harm.COUNT_LOST, SPAN_S), (Harm.DELTA_LOST, DELTA_S)):
         begin = since - LAST_S
         yield grant(cause, harm, items_in(end - begin, pause_s), begin, end)
+
+
+def givers_of_backlogs(hit: Hit, outage: Hit, timeline: Timeline) -> frozenset[str]:
+    """Returns the members that have left in the outage while only this one ran, so that it has their backlogs."""
+    return frozenset(
+        name
+        for leaving in timeline.during(outage.begin, hit.begin, "leaving")
+        if leaving.end < hit.begin and timeline.present(leaving.end) == hit.members
+        for name in leaving.members
+    )
 
 
 def spans_of_split_traces(hit: Hit, timeline: Timeline, since: float) -> Iterator[Budget]:
