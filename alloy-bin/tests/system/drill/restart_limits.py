@@ -32,6 +32,7 @@ def restart_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
     if hit.kind == "killed":
         yield from traces_of_earlier_kills(hit, timeline)
         yield from backlog_with_lost_holder(hit, timeline)
+        yield from backlog_split_off_without_holder(hit, timeline)
         yield from lines_without_position(hit, timeline)
         yield from lines_behind_full_disk(hit, timeline)
     if hit.kind == "starting":
@@ -80,6 +81,20 @@ def backlog_with_lost_holder(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
             for stall in own(hit, stalls):
                 begin, end = stall.begin - DECISION_WAIT_S - FLIGHT_S, stall.begin + FLIGHT_S
                 yield from lost_traces(cause, TRACES, begin, end)
+
+
+def backlog_split_off_without_holder(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """A member is split off in an outage before it has replaced a holder that is killed. It is then killed and loses its volume."""
+    if not own(hit, timeline.during(hit.begin, hit.end, "volume lost")):
+        return
+    for split in own(hit, timeline.during(hit.begin, hit.begin, "split")):
+        outages = timeline.during(split.begin, split.begin, "endpoint away")
+        if outages and follows_kill(split, timeline):
+            # The other side scrapes the later slots.
+            first, last = outages[0].begin - LAST_S, split.begin + DETECTION_S
+            cause, scrapes = hit.cause(table.NO_COPY), items_in(last - first, INTERVAL_S)
+            lost = grant(cause, Harm.SCRAPE_LOST, scrapes, first, last)
+            yield dataclasses.replace(lost, only=hit.members)
 
 
 def decisions_of_stopped_members(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
@@ -269,12 +284,15 @@ def is_split_off_without_holder(hit: Hit, timeline: Timeline) -> bool:
     return any(
         split.end >= end_of_process(hit, timeline)
         and not timeline.reached(name, hit.begin + 1)
-        and any(
-            kill.begin >= split.begin - DETECTION_S
-            for kill in timeline.during(split.begin, split.begin, "killed")
-        )
+        and follows_kill(split, timeline)
         for split in timeline.during(hit.begin + 1, hit.begin + 1, "split")
     )
+
+
+def follows_kill(split: Hit, timeline: Timeline) -> bool:
+    """Says whether a split begins before the members have noticed that one of them is killed."""
+    kills = timeline.during(split.begin, split.begin, "killed")
+    return any(kill.begin >= split.begin - DETECTION_S for kill in kills)
 
 
 def end_of_process(stop: Hit, timeline: Timeline) -> float:
