@@ -105,7 +105,10 @@ def waiting_counts(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
 
 
 def failed_scrapes(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
-    """A member that has reached a target since the others fell silent takes a later failure for that of the target."""
+    """A member that has reached a target since the others fell silent takes a later failure for that of the target.
+
+    If the last other member has said that it leaves, this one expects nobody, and does so for all targets.
+    """
     # A stalled member has learned nothing since its stall began.
     stalls = timeline.during(hit.begin, hit.begin, "stalled")
     last_run = min((one.begin for one in stalls if one.members == hit.members), default=hit.begin)
@@ -116,6 +119,9 @@ def failed_scrapes(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
                 for answer in timeline.evidence.answers
                 if answer.member in hit.members and alone.covers(answer.at)
             )
+            before = timeline.reached(alone.members[0], alone.begin - STEP_S)
+            if before and before <= timeline.members_in(alone.begin, "stopped"):
+                reached = ALL_TARGETS
             slots = items_in(hit.end - hit.begin, INTERVAL_S)
             yield grant(hit.cause(table.LONE_SIDE), Harm.FALSE_DOWN, slots, targets=reached)
 
