@@ -35,6 +35,7 @@ def restart_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         yield from backlog_split_off_without_holder(hit, timeline)
         yield from lines_without_position(hit, timeline)
         yield from lines_behind_full_disk(hit, timeline)
+        yield from copy_behind_full_disk(hit, timeline)
     if hit.kind == "starting":
         yield from decisions_of_stopped_members(hit, timeline)
     if hit.kind == "stopped":
@@ -117,6 +118,17 @@ def lines_behind_full_disk(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
             first, last = max(disk.begin, alone.begin) - FLIGHT_S, hit.begin + FLIGHT_S
             cause, lines = hit.cause(table.NO_POSITION), items_in(last - first, LINE_S)
             yield grant(cause, Harm.LINE_REREAD, lines, first, last, members=hit.members)
+
+
+def copy_behind_full_disk(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """A disk is full from before a backlog's copy begins until a kill. The member has not saved that copy's name, so it asks nobody about it."""
+    for disk in own(hit, timeline.during(hit.begin, hit.begin, "full disk")):
+        for outage in timeline.during(hit.begin, hit.begin, "endpoint away"):
+            if disk.begin <= outage.begin + LAST_S:
+                first, last = outage.begin - DECISION_WAIT_S - LAST_S, hit.begin + FLIGHT_S
+                cause, spans = hit.cause(table.OVERLAP), items_in(last - first, SPAN_S)
+                sent = grant(cause, Harm.SPAN_DOUBLED, spans, first, last, members=hit.members)
+                yield dataclasses.replace(sent, side=hit.members)
 
 
 def lines_without_position(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
