@@ -77,11 +77,25 @@ def backlog_with_lost_holder(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
             members = len(timeline.present(outage.begin))
             traces = items_in(hit.begin - first, TRACE_S * members)
             yield from lost_traces(cause, traces, first)
+            yield from late_spans_in_backlog(hit, outage, timeline)
             # The traces that it had at a stall join the backlog if it decides on them in the outage.
             stalls = timeline.during(outage.begin - STALL_DECISION_S, outage.begin, "stalled")
             for stall in own(hit, stalls):
                 begin, end = stall.begin - DECISION_WAIT_S - FLIGHT_S, stall.begin + FLIGHT_S
                 yield from lost_traces(cause, TRACES, begin, end)
+
+
+def late_spans_in_backlog(hit: Hit, outage: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """A lost backlog has only one span of a trace if that span has waited in this member while the other one was stored."""
+    evidence, since = timeline.evidence, outage.begin - DECISION_WAIT_S - LAST_S
+    for trace in evidence.traces:
+        stored = evidence.stored_spans.get((trace.number, 0), [])
+        for rest in trace.spans[1:]:
+            at = rest.acknowledged
+            is_late = any(copy.at < min(at, outage.begin) for copy in stored)
+            if is_late and rest.member in hit.members and since <= at <= hit.begin:
+                cause = hit.cause(table.NO_COPY)
+                yield grant(cause, Harm.TRACE_INCOMPLETE, 1, at, at, members=hit.members)
 
 
 def backlog_split_off_without_holder(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
