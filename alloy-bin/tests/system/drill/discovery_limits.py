@@ -13,7 +13,7 @@ from .budgets import (
 )
 from .differences import Harm
 from .evidence import INTERVAL_S
-from .hits import FAILED, Hit, Timeline
+from .hits import ALL_TARGETS, FAILED, Hit, Timeline
 from .limits import DETECTION_S
 from .restart_limits import own
 
@@ -26,6 +26,7 @@ def discovery_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
     if hit.kind == "targets unlisted":
         yield from series_unknown_to_starter(hit, timeline)
         yield from markers_of_lone_leaver(hit, timeline)
+        yield from markers_of_waiting_targets(hit, timeline)
 
 
 def targets_unknown_to_successor(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
@@ -71,6 +72,19 @@ def markers_of_lone_leaver(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         if own(hit, timeline.during(first, first, "split", "cut off")):
             cause = hit.cause(table.LONE_OWNER)
             yield grant(cause, Harm.FALSE_MARKER, 1, first, last, members=hit.members)
+
+
+def markers_of_waiting_targets(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """A member loses all others while a dropped target waits for its takeover. The markers get the time at which it was dropped."""
+    for alone in timeline.times_alone(*hit.members):
+        if hit.overlaps(alone.begin, alone.begin):
+            waiting = frozenset(
+                target
+                for target in ALL_TARGETS
+                if any(pause.covers(alone.begin) for pause in timeline.pauses(hit, target))
+            )
+            cause, last = hit.cause(table.LONE_OWNER), alone.begin
+            yield grant(cause, Harm.FALSE_MARKER, 1, end=last, members=hit.members, targets=waiting)
 
 
 def targets_that_count_as_removed(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
