@@ -139,6 +139,23 @@ impl Lane {
         }
     }
 
+    /// Returns the time at which the first queued record has entered.
+    pub(super) fn waiting_since(&self) -> Option<Instant> {
+        lock(&self.queue).records.front().map(|first| first.since)
+    }
+
+    /// Counts the queued items until there are at least this many.
+    pub(super) fn items_up_to(&self, enough: usize) -> usize {
+        let mut items = 0;
+        for pending in &lock(&self.queue).records {
+            items += pending.piece.items as usize;
+            if items >= enough {
+                break;
+            }
+        }
+        items
+    }
+
     /// Removes the records of the next request without waiting for more. Only the lane's own task may call this.
     pub(crate) fn take_batch(&self, delivery: &Delivery) -> Vec<Pending> {
         match self.take(delivery, true) {

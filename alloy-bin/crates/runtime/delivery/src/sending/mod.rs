@@ -7,6 +7,7 @@
 //! | `tenant_lanes.rs` | the lanes and the memory of one tenant |
 //! | `sample_times.rs` | keeps these lanes within half an hour of each other |
 //! | `lane.rs` | a queue of records that are sent in order |
+//! | `light_load.rs` | sends a request early if the lanes only fill one together |
 //! | `passing.rs` | lets other lines pass those of shared files that wait for other members |
 //! | `side_by_side.rs` | sends several requests of a lane that is behind at once |
 //! | `request_limit.rs`, `slow_start.rs`, `rate_limit.rs`, `extra_requests.rs` | the number of these requests for each tenant, and for the endpoint |
@@ -41,6 +42,7 @@ pub(crate) mod endpoint_status;
 mod extra_requests;
 mod invariants;
 pub(crate) mod lane;
+mod light_load;
 #[cfg(feature = "otelcol")]
 pub(crate) mod otlp;
 mod passing;

@@ -12,6 +12,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::lane::{Lane, Pending};
+use super::light_load::due_lane;
 use super::request_limit::RequestLimit;
 use super::routes::Tenant;
 use super::sample_times::{Entry, SampleTimes, TOGETHER_MS, Times};
@@ -234,6 +235,12 @@ impl TenantLanes {
             }),
             ..Pending::new(position, stamp_ms, piece)
         });
+        let deadline = self.log.options.batching.deadline;
+        if delivery.policy.has_series
+            && let Some(lane) = due_lane(&self.lanes, delivery.items_max(), deadline)
+        {
+            lane.hurry();
+        }
     }
 
     /// Sends the queued records without waiting for requests to fill up.
