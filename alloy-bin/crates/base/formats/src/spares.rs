@@ -6,32 +6,47 @@ use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 /// The most values that are kept: one for each processor.
 static KEPT_MAX: LazyLock<usize> =
     LazyLock::new(|| std::thread::available_parallelism().map_or(1, NonZero::get));
+/// The uses for each kept value after which all are dropped. Otherwise they would keep the size and the number of a burst for ever.
+const USES_MAX: usize = 1024;
 
 /// The values that no thread uses now. A value for each thread would cost far more, because the work of a runtime moves
 /// through all of its threads, also the idle ones.
 #[doc(hidden)]
-pub struct Spares<T>(Mutex<Vec<T>>);
+pub struct Spares<T>(Mutex<Kept<T>>);
+
+struct Kept<T> {
+    values: Vec<T>,
+    uses: usize,
+}
 
 impl<T> Spares<T> {
     /// Creates an empty set.
     pub const fn new() -> Self {
-        Spares(Mutex::new(Vec::new()))
+        Spares(Mutex::new(Kept {
+            values: Vec::new(),
+            uses: 0,
+        }))
     }
 
     /// Runs `work` with the value that was used last, or with a new one.
     pub fn with<R>(&self, new: impl FnOnce() -> T, work: impl FnOnce(&mut T) -> R) -> R {
-        let spare = self.values().pop();
+        let spare = self.kept().values.pop();
         let mut value = spare.unwrap_or_else(new);
         let result = work(&mut value);
         let kept_max = *KEPT_MAX;
-        let mut values = self.values();
-        if values.len() < kept_max {
-            values.push(value);
+        let mut kept = self.kept();
+        if kept.values.len() < kept_max {
+            kept.values.push(value);
+        }
+        kept.uses += 1;
+        if kept.uses >= USES_MAX * kept.values.len() {
+            kept.values.clear();
+            kept.uses = 0;
         }
         result
     }
 
-    fn values(&self) -> MutexGuard<'_, Vec<T>> {
+    fn kept(&self) -> MutexGuard<'_, Kept<T>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -52,7 +67,18 @@ mod tests {
         for _ in 0..3 {
             std::thread::scope(|scope| _ = scope.spawn(|| spares.with(|| 0, |uses| *uses += 1)));
         }
-        assert_eq!(*spares.values(), [3]);
+        assert_eq!(spares.kept().values, [3]);
+    }
+
+    #[test]
+    fn the_values_of_a_burst_are_dropped_after_many_uses() {
+        let spares = Spares::new();
+        spares.with(|| "large", |_| spares.with(|| "large", |_| ()));
+        let burst_uses = USES_MAX * spares.kept().values.len();
+        let used = || spares.with(|| "small", |value| *value);
+        assert!((2..burst_uses).all(|_| used() == "large"));
+        assert_eq!(used(), "small");
+        assert_eq!(spares.kept().values, ["small"]);
     }
 
     #[test]
@@ -68,6 +94,6 @@ mod tests {
         }
         let spares = Spares::new();
         nest(&spares, *KEPT_MAX + 2);
-        assert_eq!(spares.values().len(), *KEPT_MAX);
+        assert_eq!(spares.kept().values.len(), *KEPT_MAX);
     }
 }
