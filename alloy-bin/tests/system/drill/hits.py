@@ -141,8 +141,10 @@ class Timeline:
     def isolations(self, name: str) -> Iterator[Event]:
         """A member that has lost the others, or restarts without them, takes their targets only after the isolation time."""
         for alone in self.times_alone(name):
-            before = alone.begin - 2 * DETECTION_S
-            lost = self.reached(name, before) - self.members_in(alone.begin, "stopped")
+            # The others may have started only a moment ago.
+            moments = (alone.begin - 2 * DETECTION_S, alone.begin - DETECTION_S)
+            before = set().union(*(self.reached(name, at) for at in moments))
+            lost = before - self.members_in(alone.begin, "stopped")
             if len(lost) > 1 or name not in self.present(alone.begin - STEP_S):
                 end = min(alone.end, alone.begin + ISOLATION_S)
                 yield Event("isolated", (name,), alone.begin, end)
