@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from . import table
 from .budgets import SPAN_S, Budget, grant, items_in
 from .differences import Harm
-from .evidence import DECISION_WAIT_S, INTERVAL_S, LINE_S, SPAN_RETRY_S
+from .evidence import DECISION_WAIT_S, INTERVAL_S, LINE_S, SPAN_RETRY_S, Event
 from .hits import ALL_TARGETS, DOWN, STEP_S, Hit, Timeline
 from .limits import DETECTION_S, FLIGHT_S, ISOLATION_S, LAST_S, TAKEOVER_S
 from .schedule import NAMES
@@ -119,11 +119,21 @@ def failed_scrapes(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
                 for answer in timeline.evidence.answers
                 if answer.member in hit.members and alone.covers(answer.at)
             )
-            before = timeline.reached(alone.members[0], alone.begin - STEP_S)
-            if before and before <= timeline.members_in(alone.begin, "stopped"):
+            since = alone_since(alone, timeline)
+            before = timeline.reached(alone.members[0], since - STEP_S)
+            if before and before <= timeline.members_in(since, "stopped"):
                 reached = ALL_TARGETS
             slots = items_in(hit.end - hit.begin, INTERVAL_S)
             yield grant(hit.cause(table.LONE_SIDE), Harm.FALSE_DOWN, slots, targets=reached)
+
+
+def alone_since(alone: Event, timeline: Timeline) -> float:
+    """Returns the time at which a member has lost the others. That can be before a stall."""
+    for stall in timeline.during(alone.begin - STEP_S, alone.begin, "stalled"):
+        for earlier in timeline.times_alone(*alone.members):
+            if stall.members == set(alone.members) and earlier.covers(stall.begin - STEP_S):
+                return earlier.begin
+    return alone.begin
 
 
 def failed_scrapes_after_start(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
