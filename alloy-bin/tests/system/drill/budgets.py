@@ -610,7 +610,8 @@ def delays(hit: Hit, timeline: Timeline) -> list[Delay]:
         case "stalled":
             return [takeover(hit, timeline)]
         case "cut off":
-            return [takeover(hit, timeline), retransmission(hit, timeline)]
+            repeated = [retransmission(hit, timeline), *repeated_backlog(hit, timeline)]
+            return [takeover(hit, timeline), *repeated]
         case "split":
             # When the sides meet, fresh samples wait until Prometheus has refused those that both have scraped.
             targets = timeline.scraped_by(hit)
@@ -687,6 +688,20 @@ def retransmission(hit: Hit, timeline: Timeline) -> Delay:
     # The first packets pass just before the drill notes the end.
     waiting = dataclasses.replace(hit, begin=hit.end - FLIGHT_S, end=until - INTERVAL_S)
     return Delay(timeline.scraped_by(waiting), hit.end, until)
+
+
+def repeated_backlog(hit: Hit, timeline: Timeline) -> Iterator[Delay]:
+    """A member returns with the backlog of an outage in its running requests. The others wait for these until TCP repeats them."""
+    if not timeline.during(hit.begin, hit.begin, "endpoint away"):
+        return
+    writes = [one for one in timeline.evidence.writes if one.member in hit.members]
+    first = min((one.at for one in writes if one.at >= hit.end - FLIGHT_S), default=math.inf)
+    if first <= 2 * hit.end - hit.begin:
+        samples = (
+            one for write in writes if 0 <= write.at - first <= FLIGHT_S for one in write.samples
+        )
+        old = {one.target for one in samples if one.at < hit.begin and one.target is not None}
+        yield Delay(frozenset(old), hit.end, first, scraped_since=hit.end - INTERVAL_S)
 
 
 def takeover(hit: Hit, timeline: Timeline) -> Delay:
