@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from . import table
 from .budgets import SPAN_S, Budget, grant, items_in
 from .differences import Harm
-from .evidence import DECISION_WAIT_S, INTERVAL_S, LINE_S, SPAN_RETRY_S, Event
+from .evidence import DECISION_WAIT_S, DELTA_S, INTERVAL_S, LINE_S, SPAN_RETRY_S, Event
 from .hits import ALL_TARGETS, DOWN, STEP_S, Hit, Timeline
 from .limits import DETECTION_S, FLIGHT_S, ISOLATION_S, LAST_S, TAKEOVER_S
 from .schedule import NAMES
@@ -31,6 +31,7 @@ def partition_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         yield from decision_out_of_reach(hit, timeline)
         yield from delta_on_both_sides(hit, timeline)
         yield from delta_before_meeting(hit, timeline)
+        yield from backlog_overtaken_at_return(hit, timeline)
 
 
 def last_data_of_other_side(hit: Hit) -> Iterator[Budget]:
@@ -178,6 +179,27 @@ def delta_before_meeting(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
             if stall.members == hit.members and push.member in hit.members and has_waited:
                 cause, at = table.Cause(table.SPLIT, hit.begin, stall.end), push.at
                 yield grant(cause, Harm.DELTA_LOST, 1, at, at, members=hit.members)
+
+
+def backlog_overtaken_at_return(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """A member has taken over all work alone, and gets its network back as an outage ends. It sends before it hears of the backlog."""
+    if hit.end - hit.begin < ISOLATION_S:
+        return
+    early = [
+        sample
+        for write in timeline.evidence.writes
+        if write.member in hit.members and write.is_taken
+        if hit.end - FLIGHT_S <= write.at <= hit.end + DETECTION_S
+        for sample in write.samples
+        if sample.at >= hit.begin + ISOLATION_S
+    ]
+    targets = frozenset(one.target for one in early if one.target is not None)
+    for outage in timeline.during(hit.end - TAKEOVER_S, hit.end + DETECTION_S, "endpoint away"):
+        cause, first = hit.cause(table.SPLIT), max(hit.begin, outage.begin - LAST_S)
+        scrapes, deltas = (items_in(hit.end - first, pause) for pause in (INTERVAL_S, DELTA_S))
+        yield grant(cause, Harm.SCRAPE_LOST, scrapes, first, targets=targets, needs_refusal=True)
+        if any(one.name == "orders_total" for one in early):
+            yield grant(cause, Harm.DELTA_LOST, deltas, first, hit.end)
 
 
 def requests_with_backlog(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
