@@ -38,6 +38,7 @@ def restart_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         yield from copy_behind_full_disk(hit, timeline)
     if hit.kind == "starting":
         yield from decisions_of_stopped_members(hit, timeline)
+        yield from positions_of_member_that_was_cut_off(hit, timeline)
     if hit.kind == "stopped":
         yield from backlog_of_last_starter(hit, timeline)
         yield from unreported_backlog(hit, timeline)
@@ -122,6 +123,22 @@ def decisions_of_stopped_members(hit: Hit, timeline: Timeline) -> Iterator[Budge
             at = rest.acknowledged
             if first.acknowledged < hit.begin <= at and timeline.present(at) == hit.members:
                 yield grant(table.Cause(table.SAMPLING, at, at), Harm.TRACE_INCOMPLETE, 1, at, at)
+
+
+def positions_of_member_that_was_cut_off(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """A new member meets only one that has been cut off since before all stopped. It gets the positions from the time of that cut."""
+    if own(hit, timeline.during(timeline.evidence.begin, hit.begin, "stopped", "killed")):
+        return
+    for cut in timeline.during(hit.begin, hit.end, "cut off"):
+        others = timeline.present(cut.begin) - cut.members
+        stops = [
+            one for one in timeline.during(hit.end, hit.end, "stopped") if one.members <= others
+        ]
+        if cut.end <= hit.end and others and len(stops) == len(others):
+            first = cut.begin - LAST_S
+            lines = items_in(max(stop.begin for stop in stops) + FLIGHT_S - first, LINE_S)
+            cause = hit.cause(table.NO_POSITION)
+            yield grant(cause, Harm.LINE_REREAD, lines, cut.end, members=hit.members)
 
 
 def lines_behind_full_disk(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
