@@ -43,6 +43,7 @@ def restart_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         yield from backlog_of_last_starter(hit, timeline)
         yield from unreported_backlog(hit, timeline)
         yield from backlog_on_lost_volume(hit, timeline)
+        yield from backlog_lost_after_start(hit, timeline)
         yield from decisions_on_lost_volume(hit, timeline)
         yield from spans_behind_refused_traces(hit, timeline)
         yield from traces_of_member_that_is_cut_off(hit, timeline)
@@ -200,8 +201,25 @@ def unreported_backlog(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
 def backlog_on_lost_volume(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
     """A member stops in an outage, nobody can take its backlog, and it loses its volume."""
     outage = outage_of_lost_volume(hit, timeline)
-    if not outage or (since := uncopied_since(hit, outage, timeline)) is None:
+    if outage and (since := uncopied_since(hit, outage, timeline)) is not None:
+        yield from backlog_of_stop(hit, outage, since, timeline)
+
+
+def backlog_lost_after_start(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """All members stop in an outage. One returns as a possible holder fails, and loses its volume before it has noticed that."""
+    kills = own(hit, timeline.during(hit.end, hit.end + DETECTION_S, "killed"))
+    if not kills or not own(hit, timeline.during(kills[0].begin, kills[0].end, "volume lost")):
         return
+    killed = kills[0].begin
+    failures = [one for one in timeline.during(hit.end, killed, *FAILED) if one != kills[0]]
+    if do_all_stop(hit, timeline) and any(one.begin >= killed - DETECTION_S for one in failures):
+        for outage in timeline.during(killed, killed, "endpoint away"):
+            if outage.begin <= hit.begin:
+                yield from backlog_of_stop(hit, outage, outage.begin, timeline)
+
+
+def backlog_of_stop(hit: Hit, outage: Hit, since: float, timeline: Timeline) -> Iterator[Budget]:
+    """Returns the budgets for the data that has stayed on the volume of a member, from this time until its stop."""
     # The member goes on scraping until it knows that nobody claims its targets.
     gone = table.Cause(table.NO_COPY, min(end_of_process(hit, timeline), outage.end), hit.end)
     first = since - INTERVAL_S - FLIGHT_S
