@@ -1,7 +1,7 @@
 """The budget of each fault: the items that it may cost, and the age that data may reach.
 
-Each budget names its event in `alloy-cluster/tests/promise/budgets.md`, whose row bounds the times of its items. Each has a number of items,
-and none has a lost line.
+Each budget names its event in `alloy-cluster/tests/promise/budgets.md`, whose row bounds the times of its items. Each has a number of items.
+A line may be lost only with the last position of a file that was just rotated.
 """
 
 import dataclasses

@@ -16,9 +16,10 @@ from .budgets import (
     lost_traces,
 )
 from .differences import Harm
-from .evidence import DECISION_WAIT_S, DELTA_S, INTERVAL_S, LINE_S, TRACE_S
-from .hits import FAILED, Hit, Timeline
+from .evidence import DECISION_WAIT_S, DELTA_S, INTERVAL_S, LINE_S, SPAN_RETRY_S, TRACE_S
+from .hits import DOWN, FAILED, Hit, Timeline
 from .limits import DETECTION_S, FLIGHT_S, LAST_S
+from .schedule import NAMES
 
 # The time after a start in which a member decides on none of its traces.
 START_DECISION_S = 10
@@ -33,7 +34,9 @@ def restart_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         yield from traces_of_earlier_kills(hit, timeline)
         yield from backlog_with_lost_holder(hit, timeline)
         yield from backlog_split_off_without_holder(hit, timeline)
+        yield from backlogs_of_last_member(hit, timeline)
         yield from lines_without_position(hit, timeline)
+        yield from rotated_lines_without_position(hit, timeline)
         yield from lines_behind_full_disk(hit, timeline)
         yield from copy_behind_full_disk(hit, timeline)
     if hit.kind == "starting":
@@ -114,6 +117,26 @@ def backlog_split_off_without_holder(hit: Hit, timeline: Timeline) -> Iterator[B
             yield dataclasses.replace(lost, only=hit.members)
 
 
+def backlogs_of_last_member(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """All other members have ended in an outage, so this one has their backlogs and no holder. It is killed and loses its volume."""
+    losses = own(hit, timeline.during(hit.begin, hit.end, "volume lost"))
+    if not losses or timeline.members_in(hit.begin, *DOWN) != set(NAMES):
+        return
+    for outage in timeline.during(hit.begin - SPAN_RETRY_S, hit.begin, "endpoint away"):
+        ends = timeline.during(hit.begin, hit.begin, "stopped", "killed")
+        others = [one for one in ends if one != hit and one.begin >= outage.begin]
+        if others and all(one.begin < hit.begin - DETECTION_S for one in others):
+            cause, first = hit.cause(table.NO_COPY), outage.begin - LAST_S
+            for harm, pause_s in (
+                (Harm.SCRAPE_LOST, INTERVAL_S),
+                (Harm.COUNT_LOST, SPAN_S),
+                (Harm.DELTA_LOST, DELTA_S),
+            ):
+                yield grant(cause, harm, items_in(hit.begin - first, pause_s), first)
+            first -= DECISION_WAIT_S
+            yield from lost_traces(cause, items_in(hit.begin - first, TRACE_S), first)
+
+
 def decisions_of_stopped_members(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
     """A new member starts while all others are stopped. It cannot know that they have sampled a trace whose rest it gets."""
     is_new = not own(hit, timeline.during(timeline.evidence.begin, hit.begin, "stopped", "killed"))
@@ -170,6 +193,17 @@ def lines_without_position(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         until = min(hit.end, timeline.evidence.end)
         lines = items_in(until - min(timeline.evidence.lines.values()), LINE_S)
         yield grant(hit.cause(table.NO_POSITION), Harm.LINE_REREAD, lines, hit.begin)
+
+
+def rotated_lines_without_position(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """The last member that has a file's position loses its volume as the file is rotated. Nobody knows that the old file has unsent lines."""
+    losses = timeline.during(timeline.evidence.begin, hit.end, "volume lost")
+    is_last = own(hit, losses) and not timeline.present(hit.begin)
+    if is_last and len({loss.members for loss in losses}) >= POSITION_HOLDERS:
+        for rotation in timeline.during(hit.begin - 1, hit.begin, "files rotated"):
+            first = hit.begin - 1
+            lines = items_in(rotation.end - first, LINE_S)
+            yield grant(hit.cause(table.OVERLAP), Harm.LINE_LOST, lines, first, rotation.end)
 
 
 def backlog_of_last_starter(hit: Hit, timeline: Timeline) -> Iterator[Budget]:

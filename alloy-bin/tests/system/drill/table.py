@@ -33,6 +33,7 @@ WORDS = {
     Harm.FALSE_DOWN: ("scrapes", "written falsely"),
     Harm.MARKER_LOST: ("markers", "lost"),
     Harm.FALSE_MARKER: ("markers", "written falsely"),
+    Harm.LINE_LOST: ("lines", "lost"),
     Harm.LINE_REREAD: ("lines", "read again"),
     Harm.LINE_REREAD_AGAIN: ("lines", "read again"),
     Harm.LINE_DISORDERED: ("lines", "out of order"),
