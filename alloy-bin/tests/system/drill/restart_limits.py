@@ -163,6 +163,10 @@ def positions_of_member_that_was_cut_off(hit: Hit, timeline: Timeline) -> Iterat
             lines = items_in(max(stop.begin for stop in stops) + FLIGHT_S - first, LINE_S)
             cause = hit.cause(table.NO_POSITION)
             yield grant(cause, Harm.LINE_REREAD, lines, cut.end, members=hit.members)
+            # The other one leaves, and passes on the lines that it has read before it missed the others.
+            if own(cut, timeline.during(cut.end, cut.end, "leaving")):
+                lines, last = items_in(DETECTION_S, LINE_S), cut.begin + DETECTION_S
+                yield grant(cause, Harm.LINE_REREAD, lines, cut.begin, last, members=hit.members)
 
 
 def lines_behind_full_disk(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
