@@ -145,6 +145,9 @@ class Timeline:
             moments = (alone.begin - 2 * DETECTION_S, alone.begin - DETECTION_S)
             before = set().union(*(self.reached(name, at) for at in moments))
             lost = before - self.members_in(alone.begin, "stopped")
+            # One that is still leaving falls silent like any other.
+            if name in self.members_in(alone.begin, "split", "cut off"):
+                lost |= before & self.members_in(alone.begin, "leaving")
             if len(lost) > 1 or name not in self.present(alone.begin - STEP_S):
                 end = min(alone.end, alone.begin + ISOLATION_S)
                 yield Event("isolated", (name,), alone.begin, end)
