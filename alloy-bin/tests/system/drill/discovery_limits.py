@@ -13,7 +13,7 @@ from .budgets import (
 )
 from .differences import Harm
 from .evidence import INTERVAL_S
-from .hits import ALL_TARGETS, FAILED, Hit, Timeline
+from .hits import ALL_TARGETS, FAILED, STEP_S, Hit, Timeline
 from .limits import DETECTION_S
 from .restart_limits import own
 
@@ -78,10 +78,14 @@ def markers_of_waiting_targets(hit: Hit, timeline: Timeline) -> Iterator[Budget]
     """A member loses all others while a dropped target waits for its takeover. The markers get the time at which it was dropped."""
     for alone in timeline.times_alone(*hit.members):
         if hit.overlaps(alone.begin, alone.begin):
+            # A member that is alone after a stall has not heard of a takeover in that stall.
+            stalls = own(hit, timeline.during(alone.begin - STEP_S, alone.begin, "stalled"))
+            stall_s = sum(stall.end - stall.begin for stall in stalls)
             waiting = frozenset(
                 target
                 for target in ALL_TARGETS
-                if any(pause.covers(alone.begin) for pause in timeline.pauses(hit, target))
+                for pause in timeline.pauses(hit, target)
+                if pause.covers(alone.begin, after_s=stall_s)
             )
             cause, last = hit.cause(table.LONE_OWNER), alone.begin
             yield grant(cause, Harm.FALSE_MARKER, 1, end=last, members=hit.members, targets=waiting)
