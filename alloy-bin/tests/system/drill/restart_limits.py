@@ -153,12 +153,13 @@ def positions_of_member_that_was_cut_off(hit: Hit, timeline: Timeline) -> Iterat
     """A new member meets only one that has been cut off since before all stopped. It gets the positions from the time of that cut."""
     if own(hit, timeline.during(timeline.evidence.begin, hit.begin, "stopped", "killed")):
         return
-    for cut in timeline.during(hit.begin, hit.end, "cut off"):
+    for cut in timeline.during(timeline.evidence.begin, hit.end, "cut off"):
         others = timeline.present(cut.begin) - cut.members
         stops = [
             one for one in timeline.during(hit.end, hit.end, "stopped") if one.members <= others
         ]
-        if cut.end <= hit.end and others and len(stops) == len(others):
+        have_stopped = len(stops) == len(others) and all(one.begin <= cut.end for one in stops)
+        if cut.end <= hit.end and others and have_stopped:
             first = cut.begin - LAST_S
             lines = items_in(max(stop.begin for stop in stops) + FLIGHT_S - first, LINE_S)
             cause = hit.cause(table.NO_POSITION)
