@@ -43,6 +43,7 @@ def restart_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         yield from decisions_of_stopped_members(hit, timeline)
         yield from positions_of_member_that_was_cut_off(hit, timeline)
     if hit.kind == "stopped":
+        yield from last_lines_behind_full_disk(hit, timeline)
         yield from backlog_of_last_starter(hit, timeline)
         yield from unreported_backlog(hit, timeline)
         yield from backlog_on_lost_volume(hit, timeline)
@@ -178,6 +179,15 @@ def lines_behind_full_disk(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
             first, last = max(disk.begin, alone.begin) - FLIGHT_S, hit.begin + FLIGHT_S
             cause, lines = hit.cause(table.NO_POSITION), items_in(last - first, LINE_S)
             yield grant(cause, Harm.LINE_REREAD, lines, first, last, members=hit.members)
+
+
+def last_lines_behind_full_disk(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """All members stop, and one has a full disk. Nobody saves the positions of the lines that it sends once the others are leaving."""
+    is_full = own(hit, timeline.during(hit.begin, hit.begin, "full disk"))
+    if is_full and not timeline.present(hit.begin + FLIGHT_S):
+        first, last = hit.begin - 2 * FLIGHT_S, hit.begin + FLIGHT_S
+        cause, lines = hit.cause(table.NO_POSITION), items_in(last - first, LINE_S)
+        yield grant(cause, Harm.LINE_REREAD, lines, first, last, members=hit.members)
 
 
 def copy_behind_full_disk(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
