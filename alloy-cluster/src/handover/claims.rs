@@ -397,6 +397,11 @@ impl Handover {
         if kind == AnswerKind::Saved && self.restart.history() == History::Continued {
             self.queue.first(to, Message::Established);
         }
+        // A saved state is also sent unasked. It answers a claim, so the claimant has to know first that it must wait.
+        if kind == AnswerKind::Saved && self.restart.awaited(&self.members).next().is_some() {
+            self.restart
+                .tell(std::slice::from_ref(to), &self.members, &mut self.queue);
+        }
         self.queue
             .answer(to, key, kind, self.table.copy(key).cloned());
     }
@@ -779,6 +784,26 @@ mod tests {
             ));
             let state = claimant.table.copy(7).unwrap().state.as_deref();
             assert_eq!(state, Some(expected.as_bytes()), "{is_known}, {is_new}");
+        }
+    }
+
+    #[test]
+    fn a_saved_state_that_is_sent_unasked_starts_a_key_only_if_its_holder_expects_nobody() {
+        for (expected, runs) in [(Some("d"), false), (Some("b"), true), (None, true)] {
+            let now = Instant::now();
+            let (mut claimant, mut holder) = (member("a", now), member("c", now));
+            (claimant.restart, holder.restart) = (Restart::loading(), Restart::loading());
+            claimant.restart.end_loading();
+            claimant.claim(now, 7, vec!["c".into()], Asked::Everybody);
+            let names = Vec::from_iter(expected.map(NodeName::from));
+            _ = holder.restart.expect(now, names, &holder.members);
+            holder.restore(now, [(7, Version::default(), "row 5".into())]);
+            while let Some((to, message)) = holder.poll_message() {
+                if to == "a".into() {
+                    claimant.handle_message(now, &"c".into(), &message);
+                }
+            }
+            assert_eq!(claimant.table.is_running(7), runs, "{expected:?}");
         }
     }
 
