@@ -282,7 +282,9 @@ def lost_volume(hit: Hit, timeline: Timeline) -> list[Budget]:
 def stranded_backlog(hit: Hit, timeline: Timeline) -> list[Budget]:
     """If all members stop in an outage, each keeps its backlog. The others do not wait long for one that returns out of their reach."""
     partitions = timeline.during(hit.end, hit.end, "cut off", "split")
-    if timeline.present(hit.begin + 1) or not any(hit.members <= one.members for one in partitions):
+    # A schedule names only one side of a split.
+    is_apart = any(one.kind == "split" or hit.members <= one.members for one in partitions)
+    if timeline.present(hit.begin + 1) or not is_apart:
         return []
     found = []
     for outage in timeline.during(hit.begin, hit.begin, "endpoint away"):
