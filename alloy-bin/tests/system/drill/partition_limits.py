@@ -17,6 +17,8 @@ NOTICED_S_MIN = 1
 
 
 def partition_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    if hit.kind in ("split", "cut off"):
+        yield from markers_at_meeting(hit, timeline)
     if hit.kind == "split":
         yield from last_data_of_other_side(hit)
         yield from backlog_without_answers(hit, timeline)
@@ -70,6 +72,18 @@ def overtaken_markers(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
             if any(ends) and all(have_all_ended(timeline, after.at, end.at) for end in stored):
                 only = frozenset({target})
                 yield grant(cause, Harm.MARKER_LOST, 1, after.at, after.at, targets=only)
+
+
+def markers_at_meeting(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """Both sides have run a target, and it goes on from the state of one. That lacks a series which ends just as they meet."""
+    if hit.kind == "cut off" and hit.end - hit.begin < ISOLATION_S:
+        return
+    for target in ALL_TARGETS:
+        for last, after in itertools.pairwise(timeline.evidence.answers_of(target)):
+            is_at_meeting = hit.begin < last.at <= hit.end + FLIGHT_S and hit.end <= after.at
+            if is_at_meeting and last.generation() != after.generation():
+                only, at = frozenset({target}), after.at
+                yield grant(hit.cause(table.SPLIT), Harm.MARKER_LOST, 1, at, at, targets=only)
 
 
 def have_all_ended(timeline: Timeline, begin: float, end: float) -> bool:
