@@ -59,7 +59,7 @@ struct Orphan {
     last_slot: LastSlot,
 }
 
-/// What this member knows of the last slot of an orphan.
+/// The last slot of an orphan, as far as this member knows it.
 enum LastSlot {
     /// The owner has stopped after this slot.
     Exact(i64),
