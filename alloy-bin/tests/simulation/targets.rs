@@ -162,6 +162,8 @@ impl World {
             match hit.fault.kind {
                 Kind::FullDisk | Kind::HangingDisk => is_hit,
                 Kind::CutOff if is_hit && self.now >= hit.fault.end() => true,
+                // The others notice nothing of a member that starts alone, until they meet it.
+                Kind::LoneStart if !is_hit && self.now < hit.fault.end() => false,
                 kind => kind.is_partition() && is_new,
             }
         })
