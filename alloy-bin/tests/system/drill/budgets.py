@@ -444,8 +444,9 @@ def adopted_backlog(hit: Hit, timeline: Timeline) -> list[Budget]:
     """
     found = []
     for outage in timeline.during(hit.begin - SPAN_RETRY_S, hit.begin, "endpoint away"):
-        # A member that is stalled as the outage begins has sent nothing since its stall began.
-        stalls = timeline.during(outage.begin, outage.begin, "stalled")
+        # A member that is stalled as the outage begins has sent nothing since its stall began. One that waits for its
+        # discovery has decided on no trace since its restart.
+        stalls = timeline.during(outage.begin, outage.begin, "stalled", "without discovery")
         since = min([outage.begin - LAST_S, *(stall.begin - 1 for stall in stalls)])
         first = since - DECISION_WAIT_S
         if outage.end < hit.end + DETECTION_S:
