@@ -164,7 +164,8 @@ def positions_of_member_that_was_cut_off(hit: Hit, timeline: Timeline) -> Iterat
             first = cut.begin - LAST_S
             lines = items_in(max(stop.begin for stop in stops) + FLIGHT_S - first, LINE_S)
             cause = hit.cause(table.NO_POSITION)
-            yield grant(cause, Harm.LINE_REREAD, lines, cut.end, members=hit.members)
+            # In an outage, the next owner of the file can send them with these timestamps.
+            yield grant(cause, Harm.LINE_REREAD, lines, cut.end, hit.end + DETECTION_S)
             # The other one leaves, and passes on the lines that it has read before it missed the others.
             if own(cut, timeline.during(cut.end, cut.end, "leaving")):
                 lines, last = items_in(DETECTION_S, LINE_S), cut.begin + DETECTION_S
