@@ -360,7 +360,8 @@ def outage_of_lost_volume(hit: Hit, timeline: Timeline) -> Hit | None:
     """Returns the outage in which a member has stopped, if it has then lost its volume."""
     if hit.kind != "stopped" or not own(hit, timeline.during(hit.begin, hit.end, "volume lost")):
         return None
-    return next(iter(timeline.during(hit.begin, hit.begin, "endpoint away")), None)
+    # A member that stops needs up to a second to deliver its last data.
+    return next(iter(timeline.during(hit.begin, hit.begin + 1, "endpoint away")), None)
 
 
 def uncopied_since(hit: Hit, outage: Hit, timeline: Timeline) -> float | None:
