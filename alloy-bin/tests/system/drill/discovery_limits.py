@@ -25,6 +25,7 @@ def discovery_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         yield from targets_unknown_to_successor(hit, timeline)
     if hit.kind == "targets unlisted":
         yield from series_unknown_to_starter(hit, timeline)
+        yield from series_dropped_before_first_scrape(hit, timeline)
         yield from markers_of_lone_leaver(hit, timeline)
         yield from markers_of_waiting_targets(hit, timeline)
 
@@ -62,6 +63,22 @@ def series_unknown_to_starter(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
                 cause = table.Cause(table.UNABLE_OWNER, hit.begin, after.at)
                 only = frozenset({target})
                 yield grant(cause, Harm.MARKER_LOST, 1, after.at, after.at, targets=only)
+
+
+def series_dropped_before_first_scrape(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """A member drops a target that it has just got from one that restarts, so it has not copied the series yet.
+
+    The drill does not see that move. But the restarted member has the scrapes before and after it.
+    """
+    for stop in timeline.during(hit.begin, hit.begin + INTERVAL_S, "stopped"):
+        if stop.members == hit.members:
+            continue
+        for target in stop.targets:
+            for last, after in itertools.pairwise(timeline.evidence.answers_of(target)):
+                if {last.member, after.member} == stop.members and last.at <= stop.end <= after.at:
+                    cause = table.Cause(table.UNABLE_OWNER, hit.begin, after.at)
+                    only = frozenset({target})
+                    yield grant(cause, Harm.MARKER_LOST, 1, after.at, after.at, targets=only)
 
 
 def markers_of_lone_leaver(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
