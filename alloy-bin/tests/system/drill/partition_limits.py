@@ -23,6 +23,7 @@ def partition_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         yield from last_data_of_other_side(hit)
         yield from backlog_without_answers(hit, timeline)
         yield from overtaken_markers(hit, timeline)
+        yield from markers_of_dropped_targets(hit, timeline)
         yield from spans_without_answer(hit, timeline)
         yield from waiting_counts(hit, timeline)
     if hit.kind == "cut off":
@@ -84,6 +85,18 @@ def markers_at_meeting(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
             if is_at_meeting and last.generation() != after.generation():
                 only, at = frozenset({target}), after.at
                 yield grant(hit.cause(table.SPLIT), Harm.MARKER_LOST, 1, at, at, targets=only)
+
+
+def markers_of_dropped_targets(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """A member drops a target in a split, and the other side takes it. Neither side gets the newest series of the other."""
+    for dropped in timeline.during(hit.begin, hit.end, "targets unlisted"):
+        for target in dropped.targets:
+            for last, after in itertools.pairwise(timeline.evidence.answers_of(target)):
+                is_across = (last.member in hit.members) != (after.member in hit.members)
+                has_dropped = dropped.members <= {last.member, after.member}
+                if is_across and has_dropped and hit.overlaps(last.at, last.at):
+                    cause, only = table.Cause(table.SPLIT, hit.begin, after.at), frozenset({target})
+                    yield grant(cause, Harm.MARKER_LOST, 1, after.at, after.at, targets=only)
 
 
 def have_all_ended(timeline: Timeline, begin: float, end: float) -> bool:
