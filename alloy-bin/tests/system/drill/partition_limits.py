@@ -24,6 +24,7 @@ def partition_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         yield from backlog_without_answers(hit, timeline)
         yield from overtaken_markers(hit, timeline)
         yield from markers_of_dropped_targets(hit, timeline)
+        yield from first_scrape_at_meeting(hit, timeline)
         yield from spans_without_answer(hit, timeline)
         yield from waiting_counts(hit, timeline)
     if hit.kind == "cut off":
@@ -97,6 +98,15 @@ def markers_of_dropped_targets(hit: Hit, timeline: Timeline) -> Iterator[Budget]
                 if is_across and has_dropped and hit.overlaps(last.at, last.at):
                     cause, only = table.Cause(table.SPLIT, hit.begin, after.at), frozenset({target})
                     yield grant(cause, Harm.MARKER_LOST, 1, after.at, after.at, targets=only)
+
+
+def first_scrape_at_meeting(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """A member becomes ready as the sides meet. It gives up its first scrape of a target if the other side has a newer state."""
+    for start in timeline.during(hit.end, hit.end, "starting"):
+        if start.end <= hit.end + DETECTION_S:
+            first, last = start.end - FLIGHT_S, start.end + FLIGHT_S
+            cause = hit.cause(table.SPLIT)
+            yield grant(cause, Harm.SCRAPED_TWICE, 1, first, last, members=start.members)
 
 
 def have_all_ended(timeline: Timeline, begin: float, end: float) -> bool:
