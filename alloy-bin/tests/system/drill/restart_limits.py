@@ -34,6 +34,7 @@ def restart_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         yield from traces_of_earlier_kills(hit, timeline)
         yield from backlog_with_lost_holder(hit, timeline)
         yield from backlog_split_off_without_holder(hit, timeline)
+        yield from backlog_with_holder_across_split(hit, timeline)
         yield from backlogs_of_last_member(hit, timeline)
         yield from lines_without_position(hit, timeline)
         yield from rotated_lines_without_position(hit, timeline)
@@ -116,6 +117,24 @@ def backlog_split_off_without_holder(hit: Hit, timeline: Timeline) -> Iterator[B
             cause, scrapes = hit.cause(table.NO_COPY), items_in(last - first, INTERVAL_S)
             lost = grant(cause, Harm.SCRAPE_LOST, scrapes, first, last)
             yield dataclasses.replace(lost, only=hit.members)
+
+
+def backlog_with_holder_across_split(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """A member returns from a kill without its volume, in a split and an outage. Its side knows of no backlog, and overtakes the copy.
+
+    That copy also has the backlogs of the members that have left before.
+    """
+    splits = timeline.during(hit.end, hit.end, "split")
+    if not splits or not own(hit, timeline.during(hit.begin, hit.end, "volume lost")):
+        return
+    for outage in timeline.during(hit.begin, hit.begin, "endpoint away"):
+        cause, first = hit.cause(table.NO_COPY), outage.begin - INTERVAL_S
+        for end in (hit, *timeline.during(outage.begin, hit.begin, "leaving")):
+            scrapes = items_in(end.begin - first, INTERVAL_S)
+            members, last = end.members, end.begin + FLIGHT_S
+            yield grant(
+                cause, Harm.SCRAPE_LOST, scrapes, first, last, members=members, needs_refusal=True
+            )
 
 
 def backlogs_of_last_member(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
