@@ -33,6 +33,8 @@ STALL_DECISION_S = 5
 # The time from the end of a discovery's outage to a takeover: its next refresh, 1 s in which the member notes the answer, and
 # 2 s until it compares its targets with those of the others.
 REDISCOVERY_S = INTERVAL_S + 3
+# The time for which a member works without a failure before it gets keys and copies again.
+RECOVERY_S = 10
 # A trace has two spans.
 SPAN_S = TRACE_S / 2
 # The traces that are under decision at a time.
@@ -208,6 +210,8 @@ def death(hit: Hit, timeline: Timeline) -> list[Budget]:
     changes = timeline.during(
         last - INTERVAL_S, noticed, "starting", "leaving", "split", *FAILED, *UNABLE
     )
+    recovered = timeline.during(last - INTERVAL_S - RECOVERY_S, noticed - RECOVERY_S, "full disk")
+    changes += [disk for disk in recovered if disk.end <= noticed - RECOVERY_S]
     has_new_successor = any(
         other != hit
         and (other.begin >= last - INTERVAL_S or other.end <= noticed or other.kind in UNABLE)
