@@ -10,7 +10,7 @@ from .budgets import (
 from .evidence import BACKLOG_WAIT_S, INTERVAL_S
 from .hits import FAILED, Hit, Timeline
 from .limits import DETECTION_S
-from .restart_limits import do_all_stop, outage_of_lost_volume
+from .restart_limits import do_all_stop, end_of_process, outage_of_lost_volume
 
 
 def restart_delays(hit: Hit, timeline: Timeline) -> Iterator[Delay]:
@@ -34,5 +34,13 @@ def wait_for_lost_backlog(hit: Hit, timeline: Timeline) -> Iterator[Delay]:
     starts = [one for one in timeline.hits if one.kind == "starting" and one.begin > hit.begin]
     if outage and starts and do_all_stop(hit, timeline):
         covered_s = hit.begin - oldest_undelivered(hit, outage, timeline.evidence)
+        wait_s = min(BACKLOG_WAIT_S, 2 + 2 * covered_s)
+        yield Delay(hit.targets, hit.begin, starts[0].end + wait_s)
+    elif outage and starts and not timeline.present(ended := end_of_process(hit, timeline)):
+        # The others have stopped while this member was still leaving.
+        evidence = timeline.evidence
+        own = [one for one in evidence.answers if one.member in hit.members and one.at <= ended]
+        times = [one.at for one in own if one.number not in evidence.samples]
+        covered_s = max(times, default=0) - min(times, default=0)
         wait_s = min(BACKLOG_WAIT_S, 2 + 2 * covered_s)
         yield Delay(hit.targets, hit.begin, starts[0].end + wait_s)
