@@ -58,11 +58,17 @@ class Injector:
                 )
 
         notices, unnoticed = self.comparison(self.evidence, lost), 0
+        # A member with a full disk may lose any scrape, so an outage in which only such members scrape proves nothing.
+        with_room = {
+            answer.number
+            for answer in self.evidence.answers
+            if answer.member not in self.checker.timeline.members_in(answer.at, "full disk")
+        }
         for outage in self.evidence.of("endpoint away"):
             rest = {
                 number: at for number, at in self.evidence.samples.items() if not outage.covers(at)
             }
-            if rest != self.evidence.samples:
+            if with_room & (self.evidence.samples.keys() - rest.keys()):
                 unnoticed += not notices(dataclasses.replace(self.evidence, samples=rest))
         return unnoticed
 
