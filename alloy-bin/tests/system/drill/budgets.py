@@ -90,9 +90,10 @@ class Budget:
 
     def is_refused(self, difference: Difference) -> bool:
         """Says whether Prometheus has refused a scrape of a lost slot, and each other one that has found room in a WAL."""
+        # A WAL learns only at its next attempt that the disk has room.
         return difference.dropped != difference.steps and all(
             any(
-                step.member in disk.members and disk.overlaps(step.at, step.at)
+                step.member in disk.members and disk.overlaps(step.at - 1, step.at)
                 for disk in self.full_disks
             )
             for step in difference.dropped
