@@ -401,13 +401,12 @@ impl KeySets {
             if missing.is_dropped {
                 waited = waited.saturating_sub(self.skew.unwrap_or(SKEW));
             }
-            let was_overdue = missing.is_overdue;
-            if !was_overdue && waited >= GRACE {
+            if !missing.is_overdue && waited >= GRACE {
                 missing.is_overdue = true;
                 changed.push(key);
             }
             if missing.is_overdue && (missing.is_dropped || self.deleted.contains(&key)) {
-                dropped.push((key, missing.since, was_overdue));
+                dropped.push((key, missing.since));
             }
             peer.missing.insert(key, missing);
         }
@@ -416,12 +415,8 @@ impl KeySets {
             self.deleted.remove(&key);
             changed.push(key);
         }
-        for (key, since, was_overdue) in dropped {
-            // A key that this node has still discovered at the end of the grace was dropped by mistake. A later failure of
-            // the discovery does not change that.
-            let is_confirmed = was_overdue && !self.is_deleted(key);
-            let is_in_doubt = self.is_outdated && !is_confirmed && self.has_been_dropped(key);
-            let has_changed = if is_in_doubt || self.counts_as_deleted(key, now - since) {
+        for (key, since) in dropped {
+            let has_changed = if self.counts_as_deleted(key, now - since) {
                 self.deleted.insert(key)
             } else {
                 self.deleted.remove(&key)
@@ -431,15 +426,6 @@ impl KeySets {
             }
         }
         changed
-    }
-
-    /// Returns true if a member had the key, and has it no longer.
-    fn has_been_dropped(&self, key: Key) -> bool {
-        let mut missing = self
-            .peers
-            .values()
-            .filter_map(|peer| peer.missing.get(&key));
-        missing.any(|missing| missing.is_dropped)
     }
 
     /// Compares the numbers of members that know the key, that have dropped it, and that have never known it. A member
@@ -453,6 +439,9 @@ impl KeySets {
                 Some(_) if peer.has_keys() => dropping += 1,
                 Some(_) => empty += 1,
             }
+        }
+        if self.is_outdated && dropping + empty > 0 {
+            return true;
         }
         if self.is_deleted(key) {
             // Members that restart forget that they have dropped the key.

@@ -236,7 +236,7 @@ impl Handover {
         self.placer.set_skew(skew);
     }
 
-    /// Sets whether this node's discovery fails. It then does not begin to stand in for a member that has dropped a key.
+    /// Sets whether this node's discovery fails. It then does not stand in for a member that has dropped a key.
     #[doc(hidden)]
     pub fn set_outdated(&mut self, is_outdated: bool) {
         self.placer.key_sets.is_outdated = is_outdated;

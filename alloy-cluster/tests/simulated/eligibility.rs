@@ -150,31 +150,6 @@ fn a_member_whose_discovery_fails_stands_in_for_no_dropped_key() {
 }
 
 #[test]
-fn a_stand_in_whose_discovery_fails_later_goes_on_until_a_second_member_drops_the_key() {
-    for seed in SEEDS {
-        let mut network = cluster(NetworkOptions::healthy(seed));
-        let own = keys_of(&network, "node-0");
-        set_keys(&mut network, "node-1", 0..0);
-        network.run_for(seconds(80), check_single);
-        assert_eq!(network.actors().len(), KEYS as usize);
-        assert_ne!(keys_of(&network, "node-0"), own);
-
-        let since = network.started().len();
-        for name in ["node-0", "node-2"] {
-            network.with_handover(name, |handover, _| handover.set_outdated(true));
-        }
-        network.run_for(seconds(100), |network| {
-            assert_eq!(network.actors().len(), KEYS as usize);
-        });
-        assert_eq!(network.started().len(), since);
-
-        set_keys(&mut network, "node-2", 0..0);
-        network.run_for(seconds(80), check_single);
-        assert_eq!(keys_of(&network, "node-0"), own);
-    }
-}
-
-#[test]
 fn one_outdated_member_does_not_revive_deleted_keys() {
     for seed in SEEDS {
         let mut network = cluster(NetworkOptions::healthy(seed));
