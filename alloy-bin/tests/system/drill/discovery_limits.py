@@ -13,7 +13,7 @@ from .budgets import (
 )
 from .differences import Harm
 from .evidence import INTERVAL_S
-from .hits import ALL_TARGETS, FAILED, STEP_S, Hit, Timeline
+from .hits import ALL_TARGETS, DOWN, FAILED, STEP_S, Hit, Timeline
 from .limits import DETECTION_S
 from .restart_limits import own
 
@@ -26,6 +26,7 @@ def discovery_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
     if hit.kind == "targets unlisted":
         yield from series_unknown_to_starter(hit, timeline)
         yield from series_dropped_before_first_scrape(hit, timeline)
+        yield from targets_of_outdated_stand_in(hit, timeline)
         yield from markers_of_lone_leaver(hit, timeline)
         yield from markers_of_waiting_targets(hit, timeline)
 
@@ -79,6 +80,24 @@ def series_dropped_before_first_scrape(hit: Hit, timeline: Timeline) -> Iterator
                     cause = table.Cause(table.UNABLE_OWNER, hit.begin, after.at)
                     only = frozenset({target})
                     yield grant(cause, Harm.MARKER_LOST, 1, after.at, after.at, targets=only)
+
+
+def targets_of_outdated_stand_in(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """A member stands in for one that has dropped a target, and then its own discovery fails. It cannot tell that from a removal.
+
+    The drill does not see the ranks. But the target's last scrape is one of a third member, while its usual owner is away.
+    """
+    for away in timeline.during(hit.begin, hit.end, "discovery away"):
+        until = min(hit.end + INTERVAL_S, away.end + REDISCOVERY_S)
+        for target in ALL_TARGETS - hit.targets:
+            for last, after in itertools.pairwise(timeline.evidence.answers_of(target)):
+                is_paused = away.overlaps(last.at, last.at) and after.at - last.at > 2 * INTERVAL_S
+                absent = timeline.members_in(last.at, *DOWN, "without discovery") - hit.members
+                owners = {one.member for one in timeline.evidence.answers_of(target)}
+                if is_paused and last.member not in hit.members | absent and owners & absent:
+                    cause, only = table.Cause(table.OVERLAP, last.at, until), frozenset({target})
+                    slots = items_in(until - last.at, INTERVAL_S)
+                    yield grant(cause, Harm.SLOT_MISSED, slots, last.at, until, targets=only)
 
 
 def markers_of_lone_leaver(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
