@@ -9,7 +9,7 @@ use std::ops::{Range, RangeInclusive};
 use alloy_cluster::Key;
 
 use self::table::{Cause, DAMAGE, DEATH, NO_POSITION, OVERLAP, SPLIT, UNABLE};
-use super::freshness::interruption;
+use super::freshness::{REPORT_MS, interruption};
 use super::history::{Item, KEYS, Ms, Process, REPLAYED, ROW_MS, SLOT_MS, Step, TARGETS};
 use super::run::{Hit, LOOK_MS, Run, SLOW_ANSWER_MS, SYNC_MS};
 use super::schedule::{ANSWER_MS, Kind};
@@ -389,6 +389,11 @@ fn of_death(hit: &Hit, run: &Run, until: Ms) -> Vec<Budget> {
         Harm::Doubled,
         resent_after_lone_return(hit, run),
     ));
+    budgets.push(Budget::of_kinds(
+        overlap,
+        Harm::Doubled,
+        adopted_just_before(hit, run),
+    ));
     if hit.exposes_backlog(run) {
         let mut backlog = hit.backlog(run);
         if !matches!(hit.fault.kind, Kind::LostDisk | Kind::LostNode) {
@@ -428,6 +433,24 @@ fn resent_after_lone_return(hit: &Hit, run: &Run) -> Vec<Item> {
             }
         }
     }
+    items
+}
+
+/// Returns the records that the members have adopted from a late member since their last report, and sent. The late member has
+/// no confirmation and hands them over again. The holder of the adopted copy sends them, too.
+fn adopted_just_before(hit: &Hit, run: &Run) -> Vec<Item> {
+    let times = hit.fault.at - REPORT_MS..=hit.fault.at;
+    let is_late = |step: &Step| {
+        run.hits.iter().any(|late| {
+            matches!(late.fault.kind, Kind::NoEndpoint | Kind::SlowSender)
+                && (late.fault.at..=late.last_effect()).contains(&hit.fault.at)
+                && late.processes.contains(&step.by)
+                && !hit.processes.contains(&step.by)
+        })
+    };
+    let has_adopted = run.adoptions.iter().any(|one| times.contains(&one.at));
+    let mut items = stored(run, &hit.processes, times);
+    items.retain(|item| has_adopted && run.history.items[item].accepted.iter().any(is_late));
     items
 }
 

@@ -11,7 +11,7 @@ use super::schedule::Kind;
 use super::times::{DETECTION_MS, ISOLATION_MS, RELIEF_MS, TAKEOVER_MS, UNLISTED_MS};
 
 /// The longest time from a delivery to the report that its keys have left the backlog.
-const REPORT_MS: Ms = 500;
+pub(crate) const REPORT_MS: Ms = 500;
 
 /// The times in which the rule does not hold for each key, in the order of their beginnings.
 pub(crate) struct Exceptions(Vec<Vec<RangeInclusive<Ms>>>);

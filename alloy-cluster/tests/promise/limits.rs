@@ -1,12 +1,13 @@
 //! Each limit that a listed schedule needs excuses nothing without the fault that it rests on, and no item more than once.
 
 use super::SUITE;
+use super::freshness::REPORT_MS;
 use super::listed::Listed;
 use super::run::{Run, SYNC_MS};
 use super::schedule::Kind;
 
 /// The seed of a listed schedule, and the kind of fault that its limit rests on.
-const LIMITS: [(u64, Kind); 8] = [
+const LIMITS: [(u64, Kind); 9] = [
     (910_233, Kind::Split),
     (913_314, Kind::CutOff),
     (915_175, Kind::NoEndpoint),
@@ -15,6 +16,7 @@ const LIMITS: [(u64, Kind); 8] = [
     (1_210_525, Kind::CutOff),
     (1_410_311, Kind::SlowDisk),
     (1_600_913, Kind::KillAll),
+    (2_721_017, Kind::LostDisk),
 ];
 
 fn run_of(seed: u64) -> Run {
@@ -61,6 +63,25 @@ fn a_slow_holder_may_repeat_a_backlog_only_when_it_is_fast_again() {
     assert!(!passes(|run| run.hits[6].processes.clear()));
     // The holder is fast again long before it sends.
     assert!(!passes(|run| run.hits[6].fault.lasts -= 5000));
+}
+
+#[test]
+fn a_holder_that_dies_as_it_adopts_excuses_only_the_records_of_a_late_member() {
+    let run = run_of(2_721_017);
+    let is_found = |change: fn(&mut Run)| {
+        let mut run = run.clone();
+        change(&mut run);
+        let violations = SUITE.check(&run).violations;
+        violations.iter().any(|one| one.starts_with("Doubled"))
+    };
+    assert!(!is_found(|_| ()));
+    // Another member is slow.
+    assert!(is_found(|run| run.hits[2].processes.clear()));
+    // The holder has adopted the records long before.
+    assert!(is_found(|run| {
+        let adoptions = run.adoptions.iter_mut();
+        adoptions.for_each(|one| one.at -= REPORT_MS);
+    }));
 }
 
 #[test]
