@@ -436,8 +436,8 @@ fn resent_after_lone_return(hit: &Hit, run: &Run) -> Vec<Item> {
     items
 }
 
-/// Returns the records that the members have adopted from a late member since their last report, and sent. The late member has
-/// no confirmation and hands them over again. The holder of the adopted copy sends them, too.
+/// Returns the records of a late member that a dying holder has delivered since its last report, if any member adopted a copy
+/// in that time. The late member has no confirmation and hands them over again. The next holder sends them, too.
 fn adopted_just_before(hit: &Hit, run: &Run) -> Vec<Item> {
     let times = hit.fault.at - REPORT_MS..=hit.fault.at;
     let is_late = |step: &Step| {
