@@ -116,6 +116,7 @@ impl World {
             if !hosts.is_empty() {
                 run.adoptions.push(Adoption {
                     at: fault.end() + DETECTION_MS,
+                    by: None,
                     keys: None,
                 });
                 run.adoptions.sort_by_key(|adoption| adoption.at);

@@ -436,7 +436,7 @@ fn resent_after_lone_return(hit: &Hit, run: &Run) -> Vec<Item> {
     items
 }
 
-/// Returns the records of a late member that a dying holder has delivered since its last report, if any member adopted a copy
+/// Returns the records of a late member that a dying holder has delivered since its last report, if it has adopted them
 /// in that time. The late member has no confirmation and hands them over again. The next holder sends them, too.
 fn adopted_just_before(hit: &Hit, run: &Run) -> Vec<Item> {
     let times = hit.fault.at - REPORT_MS..=hit.fault.at;
@@ -448,9 +448,15 @@ fn adopted_just_before(hit: &Hit, run: &Run) -> Vec<Item> {
                 && !hit.processes.contains(&step.by)
         })
     };
-    let has_adopted = run.adoptions.iter().any(|one| times.contains(&one.at));
+    let adoptions = Vec::from_iter(run.adoptions.iter().filter(|one| {
+        times.contains(&one.at) && one.by.is_some_and(|by| hit.processes.contains(&by))
+    }));
     let mut items = stored(run, &hit.processes, times);
-    items.retain(|item| has_adopted && run.history.items[item].accepted.iter().any(is_late));
+    items.retain(|item| {
+        let is_adopted = |step: &Step| adoptions.iter().any(|one| one.may_have(*item, step.at));
+        let mut steps = run.history.items[item].accepted.iter();
+        steps.any(|step| is_late(step) && is_adopted(step))
+    });
     items
 }
 

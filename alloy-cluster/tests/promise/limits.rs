@@ -1,5 +1,7 @@
 //! Each limit that a listed schedule needs excuses nothing without the fault that it rests on, and no item more than once.
 
+use std::collections::BTreeSet;
+
 use super::SUITE;
 use super::freshness::REPORT_MS;
 use super::listed::Listed;
@@ -81,6 +83,16 @@ fn a_holder_that_dies_as_it_adopts_excuses_only_the_records_of_a_late_member() {
     assert!(is_found(|run| {
         let adoptions = run.adoptions.iter_mut();
         adoptions.for_each(|one| one.at -= REPORT_MS);
+    }));
+    // Another member has adopted a copy in that time.
+    assert!(is_found(|run| {
+        let other = run.hits[2].processes.first().copied();
+        run.adoptions.iter_mut().for_each(|one| one.by = other);
+    }));
+    // The adopted copy has other keys.
+    assert!(is_found(|run| {
+        let adoptions = run.adoptions.iter_mut();
+        adoptions.for_each(|one| one.keys = Some(BTreeSet::new()));
     }));
 }
 

@@ -94,10 +94,11 @@ impl World {
     pub(crate) fn note_adoption(&mut self, host: Host) {
         let machine = &self.machines[host];
         if std::mem::take(&mut machine.disk.lock().has_adopted) {
-            let outbox = &machine.member.as_ref().unwrap().parts.outbox;
+            let parts = &machine.member.as_ref().unwrap().parts;
             self.run.adoptions.push(Adoption {
                 at: self.time.ms,
-                keys: Some(outbox.dispatcher().backlog_keys().collect()),
+                by: Some(parts.step(self.time).by),
+                keys: Some(parts.outbox.dispatcher().backlog_keys().collect()),
             });
         }
     }

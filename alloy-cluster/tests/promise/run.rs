@@ -87,6 +87,8 @@ pub(crate) struct Restart {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Adoption {
     pub(crate) at: Ms,
+    /// The holder. The API of agents does not tell it.
+    pub(crate) by: Option<Process>,
     /// The keys of the holder's backlog afterwards. Shared keys are missing if their records are late.
     /// `None` stands for any key.
     pub(crate) keys: Option<BTreeSet<Key>>,
