@@ -214,6 +214,13 @@ impl KnownSeries {
             .for_each(|group| group.is_retired = true);
     }
 
+    /// Adds the series of another member's [`copy`](KnownSeries::copy) to those that end unless the next page has them.
+    pub(super) fn add(&mut self, handed: &[u8], reading: Reading<'_>) {
+        self.retire(reading);
+        self.inherited = Some(handed.into());
+        self.read_inherited(reading);
+    }
+
     /// Reads a page without changing anything, and counts its samples even if it is refused.
     pub(super) fn read(
         &self,
@@ -408,7 +415,7 @@ impl KnownSeries {
         samples
     }
 
-    /// Makes a retired group of the previous owner's page. There is no other group until then.
+    /// Makes a retired group of the previous owner's page. All other groups are retired already.
     fn read_inherited(&mut self, reading: Reading<'_>) {
         let Some(handed) = self.inherited.take() else {
             return;

@@ -433,6 +433,13 @@ impl Scraper {
         self.copies.as_ref()?.take(key)
     }
 
+    /// Notes the last series of the target that `key` replaces, in case another member owns `key`.
+    fn note_replaced(&self, key: u64, series: &[u8]) {
+        if let Some(copies) = &self.copies {
+            copies.note_replaced(key, series);
+        }
+    }
+
     /// Starts scraping a target, if the plan still contains it.
     fn begin(
         &self,
@@ -500,7 +507,7 @@ impl Scraper {
     }
 
     /// Applies the changes of targets and arguments to the running targets: those whose page, pace or receivers have
-    /// changed are started again.
+    /// changed are started again, and so are those that get the series of the target that they replace.
     async fn follow(
         &self,
         scrape_loop: &ScrapeLoop,
@@ -511,6 +518,8 @@ impl Scraper {
         successors.follow(self, &touched, targets).await;
         let falls_back = self.current().fallback.is_some();
         let reducer = self.current().reducer.clone();
+        // A reducer needs its own state for the series.
+        let copies = self.copies.as_ref().filter(|_| reducer.is_none());
         let mut changed = Vec::new();
         for key in touched.into_keys() {
             let Some(running) = targets.get(&key) else {
@@ -522,7 +531,9 @@ impl Scraper {
             let has_same_page =
                 spec.name == running.spec.name && spec.labels == running.spec.labels;
             let has_same_rules = way.is_as(&running.way) && is_same(&reducer, &running.reducer);
-            if !has_same_page || !has_same_rules || falls_back != running.falls_back {
+            let gets_series = copies.is_some_and(|copies| copies.has_replaced(key));
+            if !has_same_page || !has_same_rules || falls_back != running.falls_back || gets_series
+            {
                 changed.push(key);
             }
             consume_budget().await;
@@ -534,12 +545,12 @@ impl Scraper {
             let Some(running) = targets.remove(&key) else {
                 continue;
             };
-            let before = running
-                .run
-                .ended()
-                .await
-                .map(Ended::into_before)
-                .unwrap_or_default();
+            let mut ended = running.run.ended().await;
+            let series = copies.and_then(|copies| copies.take_replaced(key));
+            if let Some((ended, series)) = ended.as_mut().zip(series) {
+                ended.add_series(&series);
+            }
+            let before = ended.map(Ended::into_before).unwrap_or_default();
             self.begin(scrape_loop, targets, key, (before, Arrival::Restarted));
         }
     }

@@ -475,6 +475,13 @@ impl Keeper {
             .map(|name| name.to_string())
     }
 
+    /// Returns the key's owner in this member's view.
+    #[doc(hidden)]
+    pub fn owner(&self, key: u64) -> Option<String> {
+        let owner = self.core.lock().handover.status(key)?.owner?;
+        Some(owner.to_string())
+    }
+
     /// Returns true if this member is the key's owner or successor.
     #[doc(hidden)]
     pub fn may_inherit(&self, key: u64) -> bool {

@@ -59,22 +59,27 @@ impl Target {
         }
     }
 
-    fn follow(&mut self, page: Option<&str>) {
-        let (target, rules, mut counts) = (
-            &TargetLabels::new([]),
-            &SeriesRules::default(),
-            Counts::default(),
-        );
-        let (format, policy) = (Format::Text(self.format), self.policy);
-        let reading = Reading {
+    fn reading<'a>(&self, target: &'a TargetLabels, rules: &'a SeriesRules) -> Reading<'a> {
+        Reading {
             target,
-            format,
-            policy,
+            format: Format::Text(self.format),
+            policy: self.policy,
             rules,
             own: &["up"],
             lane: 0,
             time_ms: 10,
-        };
+        }
+    }
+
+    fn add_series_of(&mut self, other: &Target) {
+        let (target, rules) = (TargetLabels::new([]), SeriesRules::default());
+        let copy = other.series.whole_copy().unwrap();
+        self.series.add(&copy, self.reading(&target, &rules));
+    }
+
+    fn follow(&mut self, page: Option<&str>) {
+        let (target, rules) = (TargetLabels::new([]), SeriesRules::default());
+        let (reading, mut counts) = (self.reading(&target, &rules), Counts::default());
         let found = page.map(|page| {
             self.series
                 .read(&mut Body::plain(page.as_bytes()), reading, &mut counts)
@@ -178,6 +183,23 @@ fn a_series_with_a_time_of_its_own_gets_a_marker_if_that_is_wanted() {
         };
         target.scrape("a 1 7\n");
         assert_eq!(target.scrape(None), expected);
+    }
+}
+
+#[test]
+fn added_series_end_once_beside_the_own_ones_unless_the_next_page_has_them() {
+    let mut replaced = Target::new();
+    replaced.scrape("both 1\nold 1\nstays 1\ntimed 1 77\n");
+    let with_added = || {
+        let mut target = Target::new();
+        target.scrape("both 2\nown 2\nstays 2\n");
+        target.add_series_of(&replaced);
+        target
+    };
+    for mut target in [with_added(), with_added().next_owner()] {
+        let expected = "both gone, old gone, own gone, stays 3";
+        target.check("stays 3\n", expected, (0, 0));
+        target.check("stays 4\n", "stays 4", (0, 0));
     }
 }
 

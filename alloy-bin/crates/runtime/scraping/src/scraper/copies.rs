@@ -6,6 +6,7 @@
 //! | `sent.rs` | the copies of this member's targets |
 //! | `held.rs` | the copies of other members' targets |
 //! | `arriving.rs` | targets that are removed while they move to this member |
+//! | `replaced.rs` | targets whose replacement belongs to another member |
 //! | `message.rs` | their format between members |
 //!
 //! The copies are no part of a key's state, because that is sent again after each scrape. Members of earlier versions
@@ -14,6 +15,7 @@
 mod arriving;
 mod held;
 mod message;
+mod replaced;
 mod sent;
 
 use std::collections::HashMap;
@@ -24,6 +26,7 @@ use bytes::Bytes;
 
 use self::arriving::Arriving;
 use self::held::Held;
+use self::replaced::Replaced;
 use self::sent::Sent;
 use super::listed::Listed;
 use super::{Scraper, decode};
@@ -39,6 +42,8 @@ const TICK: Duration = Duration::from_secs(1);
 /// The time for which this member waits to learn whether it has to end the series of a target. After this time, queries no
 /// longer find a series even without a marker.
 const DOUBT_MAX: Duration = Duration::from_secs(300);
+/// The largest copy. A series takes 2 to 12 bytes.
+const COPY_BYTES_MAX: usize = 1 << 20;
 
 /// The copies of one component.
 pub(super) struct Copies {
@@ -49,6 +54,7 @@ pub(super) struct Copies {
     ticks: Arc<Ticks>,
     held: Arc<Held>,
     arriving: Arriving,
+    replaced: Arc<Replaced>,
 }
 
 /// A removed target whose last owner has not ended its series.
@@ -113,6 +119,7 @@ impl Copies {
             ticks: context.ownership.shared(),
             held,
             arriving: Arriving::default(),
+            replaced: Replaced::new(context),
         }
     }
 
@@ -137,6 +144,21 @@ impl Copies {
             self.arriving
                 .note_removed(*key, target, &self.keeper, Instant::now());
         }
+    }
+
+    /// Notes the last series of a target that stops here, because the one with `key` replaces it.
+    pub(super) fn note_replaced(&self, key: u64, series: &[u8]) {
+        self.replaced.note(key, series);
+    }
+
+    /// Returns true if another member has sent the series of the target that this one replaces.
+    pub(super) fn has_replaced(&self, key: u64) -> bool {
+        self.replaced.has_received(key)
+    }
+
+    /// Removes and returns those series.
+    pub(super) fn take_replaced(&self, key: u64) -> Option<Bytes> {
+        self.replaced.take(key)
     }
 
     /// Removes and returns the copy of a target that starts here.
@@ -169,7 +191,14 @@ impl Copies {
                 self.end_orphans(scraper).await;
             }
         };
-        tokio::join!(sending, ending);
+        let replacing = async {
+            loop {
+                self.ticks.next(TICK).await;
+                scraper.touch(self.replaced.received_keys());
+                self.replaced.send(&self.keeper).await;
+            }
+        };
+        tokio::join!(sending, ending, replacing);
     }
 
     async fn send(&self) {

@@ -112,17 +112,21 @@ impl Removals {
     }
 
     /// Drops the markers of series that go on, because targets with the same labels were added. These inherit the series.
-    pub(super) fn handle_added(&self, added: &[u64], current: &mut Current) {
-        let mut waiting = self.waiting();
+    /// Returns the series of those that have another key now.
+    pub(super) fn handle_added(&self, added: &[u64], current: &mut Current) -> Vec<(u64, Bytes)> {
+        let (mut waiting, mut replaced) = (self.waiting(), Vec::new());
         if waiting.is_empty() {
-            return;
+            return replaced;
         }
         let with_lane = |key: &u64| Some((current.table.entry(*key)?.lane, *key));
         let keys: HashMap<u64, u64> = added.iter().filter_map(with_lane).collect();
-        for (_, removal) in waiting.extract_if(|_, removal| keys.contains_key(&removal.lane)) {
+        for (old_key, removal) in waiting.extract_if(|_, removal| keys.contains_key(&removal.lane))
+        {
             let page = removal.series.map(|series| (keys[&removal.lane], series));
+            replaced.extend(page.clone().filter(|(key, _)| *key != old_key));
             current.inherited_pages.extend(page);
         }
+        replaced
     }
 
     /// Sends or drops the markers as the answers of the members come. This never ends.

@@ -54,13 +54,12 @@ impl Successors {
             let Some(running) = targets.remove(&key) else {
                 continue;
             };
-            self.waiting.extend(
-                running
-                    .run
-                    .ended()
-                    .await
-                    .map(|ended| (successor, ended.for_successor())),
-            );
+            if let Some(ended) = running.run.ended().await {
+                if let Some(series) = scraper.copies.as_ref().and_then(|_| ended.plain_series()) {
+                    scraper.note_replaced(successor, &series);
+                }
+                self.waiting.insert(successor, ended.for_successor());
+            }
             scraper.withdraw_copy(key);
         }
         scraper.forget_slots(replaced.iter().map(|(key, _)| *key));

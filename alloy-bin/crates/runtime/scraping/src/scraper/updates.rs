@@ -123,7 +123,9 @@ impl Scraper {
             }
         }
         if let Some(removals) = &self.removals {
-            removals.handle_added(&added, &mut current);
+            for (key, series) in removals.handle_added(&added, &mut current) {
+                self.note_replaced(key, &series);
+            }
         }
         // The URLs are noted under the lock, because a new target with one of them can start at once.
         let summed = ended.values().filter(|_| current.has_sums());
@@ -168,6 +170,15 @@ impl Scraper {
             touched.entry(key).or_insert_with(|| table.contains(key));
         }
         self.replanned.notify_one();
+    }
+
+    /// Lets the runs of these targets be compared with the table again.
+    pub(super) fn touch(&self, keys: Vec<u64>) {
+        let Current { table, touched, .. } = &mut *self.current();
+        for key in keys.into_iter().filter(|key| table.contains(*key)) {
+            touched.entry(key).or_insert(true);
+            self.replanned.notify_one();
+        }
     }
 
     /// Returns the number of pages that several jobs scrape with the same labels, and a description of one.

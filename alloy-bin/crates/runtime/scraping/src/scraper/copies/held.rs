@@ -40,7 +40,7 @@ struct HeldCopy {
 }
 
 /// The series of all targets that run the same program.
-struct HeldSeries {
+pub(super) struct HeldSeries {
     bytes: Bytes,
     _memory: StateShare,
 }
@@ -123,8 +123,7 @@ impl Held {
 }
 
 impl State {
-    /// Returns these series, or the equal ones of another target. They are left out if more than half of the memory for
-    /// state is used, because this member's own work needs it more. Series such as `up` get their markers even so.
+    /// Returns these series, or the equal ones of another target. If they are left out, series such as `up` get their markers even so.
     fn share(&mut self, series: &[u8]) -> Arc<HeldSeries> {
         if let Some(known) = self
             .series
@@ -133,17 +132,8 @@ impl State {
         {
             return known;
         }
-        let pool = StatePool::shared();
-        let has_room = pool.used_bytes() + series.len() <= pool.bytes() / 2;
-        let series = if has_room { series } else { &[] };
-        let mut memory = pool.share();
-        memory.set(series.len());
-        let held = Arc::new(HeldSeries {
-            // A slice would keep the whole message in memory.
-            bytes: Bytes::copy_from_slice(series),
-            _memory: memory,
-        });
-        self.series.insert(&series, &held);
+        let held = Arc::new(HeldSeries::new(series));
+        self.series.insert(&&*held.bytes, &held);
         held
     }
 
@@ -156,6 +146,27 @@ impl State {
         {
             self.copies.remove(&key);
         }
+    }
+}
+
+impl HeldSeries {
+    /// Copies the series. They are left out if more than half of the memory for state is used, because this member's own work
+    /// needs it more.
+    pub(super) fn new(series: &[u8]) -> Self {
+        let pool = StatePool::shared();
+        let has_room = pool.used_bytes() + series.len() <= pool.bytes() / 2;
+        let series = if has_room { series } else { &[] };
+        let mut memory = pool.share();
+        memory.set(series.len());
+        HeldSeries {
+            // A slice would keep the whole message in memory.
+            bytes: Bytes::copy_from_slice(series),
+            _memory: memory,
+        }
+    }
+
+    pub(super) fn bytes(&self) -> &Bytes {
+        &self.bytes
     }
 }
 

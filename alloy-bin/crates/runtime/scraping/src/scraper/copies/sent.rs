@@ -6,12 +6,10 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-use super::Member;
+use super::{COPY_BYTES_MAX, Member};
 use crate::known_series::KnownSeries;
 use crate::reducer::{StateDetail, TargetReducer};
 
-/// The largest copy. A series takes 2 to 12 bytes.
-const COPY_BYTES_MAX: usize = 1 << 20;
 /// The pause for each series before changed series are copied again: a minute for a page of 1,000. So a target whose
 /// series always change costs at most 200 bytes a second.
 const PAUSE_PER_SERIES: Duration = Duration::from_millis(60);
