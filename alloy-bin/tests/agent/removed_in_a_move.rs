@@ -1,6 +1,8 @@
 //! Targets that are removed while they move, or just before. With a slow endpoint a move takes 2 s, and an old owner whose
 //! discovery lags passes the series on.
 
+use std::time::Duration;
+
 use alloy_bin::testing::Answer;
 use alloy_bin::testing::wait::until_async;
 
@@ -72,4 +74,33 @@ async fn targets_that_are_removed_on_their_way_from_a_leaving_member_end() {
     })
     .await;
     setting.assert_order();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn targets_that_have_ended_just_before_their_owner_leaves_get_no_second_markers() {
+    let setting = Setting::new().await;
+    let (mut old, new) = setting.start_both().await;
+    setting.wait_for_scrapes(0..TARGETS, &[&old, &new]).await;
+    // Copies are withdrawn once a second. Targets end one by one, so some do after the last such time.
+    let kept = TARGETS / 2..TARGETS;
+    for index in 0..kept.start {
+        for name in ["new", "old"] {
+            setting.list(name, index + 1..TARGETS);
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    until_async("the removed targets have ended", [&old, &new], || {
+        (0..kept.start).all(|index| setting.has_ended(index))
+    })
+    .await;
+    old.ask_to_end().expect("it runs");
+    until_async("the old owner has ended", [&new], || {
+        !old.is_running().expect("it is a child")
+    })
+    .await;
+    setting.wait_for_scrapes(kept.clone(), &[&new]).await;
+    for series in (0..kept.start).flat_map(|index| setting.markers(index)) {
+        let markers = series.iter().filter(|is_marker| **is_marker);
+        assert_eq!(markers.count(), 1, "{series:?}");
+    }
 }

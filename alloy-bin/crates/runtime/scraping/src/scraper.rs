@@ -308,8 +308,9 @@ impl Scraper {
             }
         }
         self.scrapers.unregister(&self.current);
-        if let Some(removals) = &self.removals {
+        if let Some((copies, removals)) = self.copies.as_ref().zip(self.removals.as_ref()) {
             removals.finish(self).await;
+            copies.finish(|key| removals.has_ended(key)).await;
         }
     }
 

@@ -27,7 +27,7 @@ use bytes::Bytes;
 use self::arriving::Arriving;
 use self::held::Held;
 use self::replaced::Replaced;
-use self::sent::Sent;
+use self::sent::{Sent, Unsent};
 use super::listed::Listed;
 use super::{Scraper, decode};
 use crate::reducer::Arrival;
@@ -182,7 +182,7 @@ impl Copies {
         let sending = async {
             loop {
                 self.ticks.next(TICK).await;
-                self.send().await;
+                self.send(self.sent.take_unsent()).await;
             }
         };
         let ending = async {
@@ -201,8 +201,18 @@ impl Copies {
         tokio::join!(sending, ending, replacing);
     }
 
-    async fn send(&self) {
+    /// Withdraws the copies of the targets that have ended here, because the component stops before the next tick. The
+    /// successors would end them a second time.
+    pub(super) async fn finish(&self, has_ended: impl Fn(u64) -> bool) {
         let mut unsent = self.sent.take_unsent();
+        for copies in unsent.values_mut() {
+            copies.retain(|key, series| series.is_empty() && has_ended(*key));
+        }
+        // A second marker is harmless, so a silent member must not delay the stop for long.
+        let _ = tokio::time::timeout(TICK, self.send(unsent)).await;
+    }
+
+    async fn send(&self, mut unsent: Unsent) {
         // A withdrawal for an earlier run of a member must not reach its present run.
         let route = self.relay.route();
         unsent.retain(|member, _| member.is_in(&route));

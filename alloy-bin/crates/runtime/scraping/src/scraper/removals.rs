@@ -111,6 +111,11 @@ impl Removals {
         self.waiting().contains_key(&key)
     }
 
+    /// Returns true if the receivers have just taken the markers of a target.
+    pub(super) fn has_ended(&self, key: u64) -> bool {
+        self.sent().contains(key)
+    }
+
     /// Drops the markers of series that go on, because targets with the same labels were added. These inherit the series.
     /// Returns the series of those that have another key now.
     pub(super) fn handle_added(&self, added: &[u64], current: &mut Current) -> Vec<(u64, Bytes)> {

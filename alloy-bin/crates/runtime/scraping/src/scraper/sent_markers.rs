@@ -50,6 +50,10 @@ impl SentMarkers {
         self.ends.insert(key, (end, now));
     }
 
+    pub(super) fn contains(&self, key: u64) -> bool {
+        self.ends.contains_key(&key)
+    }
+
     pub(super) fn expire(&mut self, now: Instant) {
         self.ends.retain(|_, (_, since)| now < *since + KEEP_MIN);
         self.ends.shrink_to_fit();

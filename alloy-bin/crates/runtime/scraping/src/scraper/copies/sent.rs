@@ -17,7 +17,7 @@ const PAUSE_PER_SERIES: Duration = Duration::from_millis(60);
 const REFRESH_AFTER: Duration = Duration::from_secs(600);
 
 /// The series by the keys of their targets, for each member. Empty series withdraw a copy.
-type Unsent = HashMap<Member, HashMap<u64, Bytes>>;
+pub(super) type Unsent = HashMap<Member, HashMap<u64, Bytes>>;
 
 /// The copies of the targets that run here.
 #[derive(Default)]
