@@ -1,10 +1,12 @@
 //! The one task that has the waiting targets of a component. It starts a tick for those that are due, and gets them back
 //! afterwards. It never waits for a target or a receiver.
 
-use std::sync::Arc;
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -15,6 +17,7 @@ use super::target::{Before, Ended, NoteSlots, Setup, TakenSlot, Target, Targets}
 use super::tick::Tick;
 use super::waiting::Waiting;
 use alloy_component::{essential, spawn};
+use alloy_ownership::internal::lock;
 
 /// The longest time between two readings of the clocks, so that a change of the wall clock is noticed.
 const LOOK_AGAIN: Duration = Duration::from_secs(10);
@@ -33,6 +36,8 @@ pub(crate) struct Inbox {
     /// A run has at most two messages in it: its target, and its stop.
     messages: mpsc::UnboundedSender<Message>,
     note: Box<NoteSlots>,
+    /// The series that runs get before their next scrapes, by their ids.
+    added_series: Mutex<HashMap<u64, Bytes>>,
 }
 
 /// The handle of a target that the loop scrapes.
@@ -55,7 +60,11 @@ impl ScrapeLoop {
     pub(crate) fn spawn(note: impl Fn(Vec<TakenSlot<'_>>) + Send + Sync + 'static) -> Self {
         let (messages, received) = mpsc::unbounded_channel();
         let note = Box::new(note);
-        let inbox = Arc::new(Inbox { messages, note });
+        let inbox = Arc::new(Inbox {
+            messages,
+            note,
+            added_series: Mutex::default(),
+        });
         ScrapeLoop {
             task: spawn(essential(run(received, inbox.clone()))),
             next_id: AtomicU64::new(0),
@@ -95,6 +104,11 @@ impl Inbox {
         &*self.note
     }
 
+    /// Removes and returns the series that were [added](Run::add_series) to a run.
+    pub(crate) fn take_series(&self, id: u64) -> Option<Bytes> {
+        lock(&self.added_series).remove(&id)
+    }
+
     fn send(&self, message: Message) {
         // An error means that the loop has ended.
         let _ = self.messages.send(message);
@@ -102,6 +116,11 @@ impl Inbox {
 }
 
 impl Run {
+    /// Adds series that another member has written. They end unless the next page has them. A running scrape goes on.
+    pub(crate) fn add_series(&self, handed: Bytes) {
+        lock(&self.inbox.added_series).insert(self.id, handed);
+    }
+
     /// Lets no further scrape begin.
     pub(crate) fn stop(&self) {
         self.stop.cancel();
@@ -111,9 +130,14 @@ impl Run {
     /// Waits for the final state of a stopped target. There is none if its task has panicked.
     pub(crate) async fn ended(self) -> Option<Ended> {
         let ended = self.ended.await;
-        ended
+        let series = self.inbox.take_series(self.id);
+        let mut ended = ended
             .inspect_err(|_| tracing::error!("a target's task has failed"))
-            .ok()
+            .ok()?;
+        if let Some(series) = series {
+            ended.add_series(&series);
+        }
+        Some(ended)
     }
 }
 

@@ -508,7 +508,7 @@ impl Scraper {
     }
 
     /// Applies the changes of targets and arguments to the running targets: those whose page, pace or receivers have
-    /// changed are started again, and so are those that get the series of the target that they replace.
+    /// changed are started again. The others get the series of the target that they replace, if another member has sent them.
     async fn follow(
         &self,
         scrape_loop: &ScrapeLoop,
@@ -532,10 +532,10 @@ impl Scraper {
             let has_same_page =
                 spec.name == running.spec.name && spec.labels == running.spec.labels;
             let has_same_rules = way.is_as(&running.way) && is_same(&reducer, &running.reducer);
-            let gets_series = copies.is_some_and(|copies| copies.has_replaced(key));
-            if !has_same_page || !has_same_rules || falls_back != running.falls_back || gets_series
-            {
+            if !has_same_page || !has_same_rules || falls_back != running.falls_back {
                 changed.push(key);
+            } else if let Some(series) = copies.and_then(|copies| copies.take_replaced(key)) {
+                running.run.add_series(series);
             }
             consume_budget().await;
         }
@@ -546,12 +546,12 @@ impl Scraper {
             let Some(running) = targets.remove(&key) else {
                 continue;
             };
-            let mut ended = running.run.ended().await;
-            let series = copies.and_then(|copies| copies.take_replaced(key));
-            if let Some((ended, series)) = ended.as_mut().zip(series) {
-                ended.add_series(&series);
-            }
-            let before = ended.map(Ended::into_before).unwrap_or_default();
+            let before = running
+                .run
+                .ended()
+                .await
+                .map(Ended::into_before)
+                .unwrap_or_default();
             self.begin(scrape_loop, targets, key, (before, Arrival::Restarted));
         }
     }

@@ -196,6 +196,11 @@ impl Target {
         self.receivers.leads_to(&other.receivers)
     }
 
+    /// See [`Run::add_series`](crate::scrape_loop::Run::add_series).
+    pub(crate) fn add_series(&mut self, handed: &[u8]) {
+        self.scraper.add_series(handed);
+    }
+
     /// Returns the cost of the last scrape, unless there was none or it has failed.
     pub(crate) fn last_cost(&self) -> Option<Cost> {
         self.last_cost

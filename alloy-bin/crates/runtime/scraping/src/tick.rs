@@ -109,7 +109,10 @@ fn patience(settings: &Settings) -> Duration {
 fn begin(targets: Targets, inbox: &Inbox) -> Vec<Scrape> {
     let now = Clocks::read();
     let (mut scrapes, mut idle) = (Vec::with_capacity(targets.len()), Targets::new());
-    for target in targets {
+    for mut target in targets {
+        if let Some(series) = inbox.take_series(target.id()) {
+            target.add_series(&series);
+        }
         match Scrape::begin(target, now) {
             Ok(scrape) => scrapes.push(scrape),
             Err(target) => idle.push(target),

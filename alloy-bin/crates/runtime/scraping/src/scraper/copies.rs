@@ -151,12 +151,7 @@ impl Copies {
         self.replaced.note(key, series);
     }
 
-    /// Returns true if another member has sent the series of the target that this one replaces.
-    pub(super) fn has_replaced(&self, key: u64) -> bool {
-        self.replaced.has_received(key)
-    }
-
-    /// Removes and returns those series.
+    /// Removes and returns the series of the target that this one replaces, if another member has sent them.
     pub(super) fn take_replaced(&self, key: u64) -> Option<Bytes> {
         self.replaced.take(key)
     }

@@ -124,6 +124,11 @@ impl Ended {
         self.scraper.farewell(self.ended_ms)
     }
 
+    /// See [`Run::add_series`](crate::scrape_loop::Run::add_series).
+    pub(crate) fn add_series(&mut self, handed: &[u8]) {
+        self.scraper.add_series(handed);
+    }
+
     /// Returns the lane of the target's labels.
     pub(crate) fn lane(&self) -> u64 {
         self.scraper.spec.labels.lane()
@@ -142,17 +147,6 @@ impl Ended {
         self.last_slot_ms.max(self.passed_ms)
     }
 
-    /// Adds series that another member has written. They end unless the next page has them.
-    pub(crate) fn add_series(&mut self, handed: &[u8]) {
-        let TargetScraper {
-            series,
-            spec,
-            settings,
-            ..
-        } = &mut self.scraper;
-        series.add(handed, reading(spec, settings, self.ended_ms));
-    }
-
     /// Converts the state for the next run on this agent, with other settings.
     pub fn into_before(self) -> Before {
         let done_ms = self.done_ms();
@@ -165,8 +159,7 @@ impl Ended {
         scraper
             .series
             .retire(reading(&scraper.spec, &scraper.settings, ended_ms));
-        let has_series = last_slot_ms.is_some() || scraper.series.lines() > 0;
-        let series = if has_series || scraper.reducer.is_some() {
+        let series = if last_slot_ms.is_some() || scraper.reducer.is_some() {
             Series::Left(Box::new(Left {
                 series: scraper.series,
                 state: scraper

@@ -116,6 +116,12 @@ impl TargetScraper {
         self.read_types_for(reducer);
     }
 
+    /// Adds series that another member has written. They end unless the next page has them.
+    pub(super) fn add_series(&mut self, handed: &[u8]) {
+        let reading = reading(&self.spec, &self.settings, now_ms());
+        self.series.add(handed, reading);
+    }
+
     /// Makes the batches have the metadata of their pages, if the reducer needs it.
     pub(super) fn read_types_for(&mut self, reducer: &dyn Reducer) {
         self.needs_types = reducer.has_sums();

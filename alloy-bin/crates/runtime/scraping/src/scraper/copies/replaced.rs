@@ -64,10 +64,6 @@ impl Replaced {
         Vec::from_iter(self.received.unexpired().into_iter().map(|(key, _)| key))
     }
 
-    pub(super) fn has_received(&self, key: u64) -> bool {
-        self.received.lock().contains_key(&key)
-    }
-
     pub(super) fn take(&self, key: u64) -> Option<Bytes> {
         let (series, _) = self.received.lock().remove(&key)?;
         Some(series.bytes().clone())
