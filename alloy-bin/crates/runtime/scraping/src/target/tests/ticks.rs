@@ -294,3 +294,43 @@ async fn waiting_targets_choose_their_times_again_only_if_the_clock_is_set() {
     let due = waiting.take_due(at(100, -HOUR_MS));
     assert!(due.len() == 1 && waiting.first_ms().is_none());
 }
+
+fn page_of_replaced_target() -> bytes::Bytes {
+    crate::handed_page::pack(b"old 1\n", 1000).unwrap().into()
+}
+
+#[tokio::test]
+async fn added_series_cancel_no_running_scrape_and_end_with_the_next_one() {
+    let mut site = Site::new(&[Behaviour::Slow(2 * STOP_PATIENCE)], Calls::default()).await;
+    site.settings.interval = INTERVAL;
+    let recorder = Arc::new(Recorder::default());
+    let setup = Setup {
+        receivers: Fanout::new(vec![recorder.clone()]),
+        ..site.setup(&site.servers, 0)
+    };
+    let run = site.scrape_loop.start(setup, Before::default());
+    until_async("a scrape runs", [], || site.servers.scrape_counts() == [1]).await;
+    site.servers.behave(0, Behaviour::Text);
+    run.add_series(page_of_replaced_target());
+    let has_marker = || recorder.samples.borrow().iter().any(Seen::is_marker);
+    until_async("a series has ended", [], has_marker).await;
+
+    let samples = recorder.samples.borrow();
+    let first = samples
+        .iter()
+        .find(|seen| seen.name == "test_scrapes_total");
+    assert_eq!(first.unwrap().value, 1.0);
+    let markers = samples.iter().filter(|seen| seen.is_marker());
+    assert_eq!(Vec::from_iter(markers.map(|seen| &seen.name)), ["old"]);
+}
+
+#[tokio::test]
+async fn added_series_end_with_a_target_that_is_removed_before_its_next_scrape() {
+    let site = Site::new(&[Behaviour::Text], Calls::default()).await;
+    let setup = site.setup(&site.servers, 0);
+    let run = site.scrape_loop.start(setup, Before::default());
+    run.add_series(page_of_replaced_target());
+    run.stop();
+    let markers = Seen::all(&run.ended().await.unwrap().farewell());
+    assert!(markers.iter().any(|seen| seen.name == "old"));
+}
