@@ -30,7 +30,7 @@ use self::reader::Reader;
 pub(crate) use self::renames::Renames;
 use super::body::Body;
 use super::group::Group;
-use super::policy::Policy;
+use super::policy::{Policy, TimestampPolicy};
 use super::series_rules::SeriesRules;
 use super::shape::Shapes;
 use super::target_labels::TargetLabels;
@@ -267,9 +267,12 @@ impl Reading<'_> {
             .collect()
     }
 
-    /// Returns true if a series whose last sample has this time gets a staleness marker.
-    fn gets_marker(&self, time_ms: i64) -> bool {
-        self.policy.tracks_timestamps || time_ms == self.time_ms
+    /// Returns true if a series gets a staleness marker, whose last sample has this timestamp on the page. A timestamp can
+    /// be that of the scrape by chance, so its value does not count.
+    fn gets_marker(&self, own_ms: Option<i64>) -> bool {
+        own_ms.is_none()
+            || self.policy.tracks_timestamps
+            || self.policy.timestamps == TimestampPolicy::Slot
     }
 
     fn check_samples(&self, samples: usize) -> Result<(), PageError> {

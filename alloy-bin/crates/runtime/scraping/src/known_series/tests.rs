@@ -172,6 +172,16 @@ fn a_new_series_is_counted_whatever_its_time() {
 }
 
 #[test]
+fn a_timestamp_that_is_that_of_the_scrape_by_chance_causes_no_marker() {
+    let mut target = Target::new();
+    // The scrapes have the time 10.
+    for page in ["a 1 10\n", "a 1 11\n", "a 1 10\n"] {
+        assert_eq!(target.scrape(page), "a 1");
+    }
+    assert_eq!(target.scrape(None), "");
+}
+
+#[test]
 fn a_series_with_a_time_of_its_own_gets_a_marker_if_that_is_wanted() {
     for (tracks_timestamps, expected) in [(false, ""), (true, "a gone")] {
         let mut target = Target {

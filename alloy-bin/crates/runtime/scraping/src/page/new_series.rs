@@ -64,7 +64,10 @@ impl NewSeries {
         reading: Reading<'_>,
     ) -> bool {
         self.reserve_own(reading);
-        let (gets_marker, fingerprint) = (reading.gets_marker(time_ms), labels.fingerprint());
+        let (gets_marker, fingerprint) = (
+            reading.gets_marker(series.timestamp_ms),
+            labels.fingerprint(),
+        );
         let mut line = line.with_marker(gets_marker);
         let is_new_time = time_ms != reading.time_ms && self.seen_at.insert((fingerprint, time_ms));
         match self.seen.entry(fingerprint) {

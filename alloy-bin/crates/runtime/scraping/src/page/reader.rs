@@ -279,7 +279,9 @@ impl<'b> PageSink<'b> for Reader<'_> {
         );
         if at >= lines.series {
             self.counts.relabeled -= 1;
-        } else if state == State::Found || line.gets_marker() != self.reading.gets_marker(time_ms) {
+        } else if state == State::Found
+            || line.gets_marker() != self.reading.gets_marker(timestamp_ms)
+        {
             self.conflicts.push(self.current);
         } else {
             found.points[at] = (time_ms, value);

@@ -49,6 +49,9 @@ fn rules(text: &str) -> Rules {
     alloy_testing::otlp::decode::<Blocks>(text).unwrap().0
 }
 
+/// The time of a sample that has no timestamp of its own, until it gets that of the scrape.
+const NO_TIME: i64 = i64::MIN;
+
 /// The series of the last page, each with a flag that is true if it gets a marker.
 #[derive(Default)]
 struct Model(BTreeMap<Labels, bool>);
@@ -74,7 +77,7 @@ impl Model {
                     .ok()
                     .unwrap()
                     .push(&series, &mut all);
-                all.push_value(own_ms.unwrap_or(reading.time_ms), series.value);
+                all.push_value(own_ms.unwrap_or(NO_TIME), series.value);
             }
         });
         parsed.ok()?;
@@ -95,7 +98,8 @@ impl Model {
                     .iter()
                     .any(|other| other.0.as_ref() == labels && other.1 == timestamp_ms)
             };
-            if seen.insert(labels) || timestamp_ms != reading.time_ms && is_new_time() {
+            let has_other_time = ![NO_TIME, reading.time_ms].contains(&timestamp_ms);
+            if seen.insert(labels) || has_other_time && is_new_time() {
                 kept.push((labels.to_owned(), timestamp_ms, value.to_bits()));
             }
         }
@@ -105,19 +109,21 @@ impl Model {
     /// Returns the samples of a scrape, and the number of added series.
     fn follow(&mut self, page: Option<&str>, reading: Reading<'_>) -> (Samples, usize) {
         let mut own = SampleBatch::default();
-        reading.own.iter().for_each(|name| {
-            reading
-                .target
-                .push_own(&mut own, name, reading.time_ms, 1.0)
-        });
+        reading
+            .own
+            .iter()
+            .for_each(|name| reading.target.push_own(&mut own, name, NO_TIME, 1.0));
         let mut all = page
             .and_then(|page| Model::read(page, reading, &own))
             .unwrap_or_default();
         all.extend(samples(&own));
         let mut now = BTreeMap::new();
-        for (labels, time_ms, _) in &all {
+        for (labels, time_ms, _) in &mut all {
             *now.entry(labels.clone()).or_default() |=
-                reading.policy.tracks_timestamps || *time_ms == reading.time_ms;
+                reading.policy.tracks_timestamps || *time_ms == NO_TIME;
+            if *time_ms == NO_TIME {
+                *time_ms = reading.time_ms;
+            }
         }
         let is_own = |labels: &Labels| own.iter().any(|own| own.labels == labels.as_ref());
         let added = now
