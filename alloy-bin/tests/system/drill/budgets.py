@@ -295,15 +295,12 @@ def stranded_backlog(hit: Hit, timeline: Timeline) -> list[Budget]:
     for outage in timeline.during(hit.begin, hit.begin, "endpoint away"):
         first, last = outage.begin - LAST_S, hit.begin + FLIGHT_S
         scrapes = items_in(last - first, INTERVAL_S)
+        # A member that has left at least a second earlier has handed its backlog over.
+        members = hit.members | timeline.left_in(outage, hit.begin - 1)
+        cause = hit.cause(table.NO_COPY)
         found.append(
             grant(
-                hit.cause(table.NO_COPY),
-                Harm.SCRAPE_LOST,
-                scrapes,
-                first,
-                last,
-                members=hit.members,
-                needs_refusal=True,
+                cause, Harm.SCRAPE_LOST, scrapes, first, last, members=members, needs_refusal=True
             )
         )
     return found

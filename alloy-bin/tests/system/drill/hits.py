@@ -87,6 +87,11 @@ class Timeline:
         """Returns the members that have to take over any target."""
         return self.present(at) - self.members_in(at, *UNABLE, "without discovery", "isolated")
 
+    def left_in(self, outage: Hit, until: float) -> frozenset[str]:
+        """Returns the members that have begun to leave in an outage before this time. Any other can have their backlogs."""
+        leaving = self.during(outage.begin, until, "leaving")
+        return frozenset(name for one in leaving if one.begin < until for name in one.members)
+
     def scraped_by(self, hit: Hit) -> frozenset[int]:
         """Returns the targets that the members of a fault have scraped while it lasted."""
         return frozenset(

@@ -78,11 +78,13 @@ def backlog_with_lost_holder(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         if any(outage.overlaps(at, at) for at in times):
             cause, first = hit.cause(table.NO_COPY), outage.begin - LAST_S
             scrapes = items_in(hit.begin - first, INTERVAL_S)
-            yield grant(cause, Harm.SCRAPE_LOST, scrapes, first, members=hit.members)
+            members = hit.members | timeline.left_in(outage, hit.begin)
+            yield grant(cause, Harm.SCRAPE_LOST, scrapes, first, members=members)
+            yield from lost_totals(cause, first, hit.begin)
             # Each member owns about an equal share of the traces, and the drill does not see which.
             first -= DECISION_WAIT_S
-            members = len(timeline.present(outage.begin))
-            traces = items_in(hit.begin - first, TRACE_S * members)
+            owners = len(timeline.present(outage.begin))
+            traces = items_in(hit.begin - first, TRACE_S * owners)
             yield from lost_traces(cause, traces, first)
             yield from late_spans_in_backlog(hit, outage, timeline)
             # The traces that it had at a stall join the backlog if it decides on them in the outage.
@@ -303,8 +305,12 @@ def backlog_of_stop(hit: Hit, outage: Hit, since: float, timeline: Timeline) -> 
     pushed = since - DECISION_WAIT_S - LAST_S
     yield from lost_traces(cause, items_in(end - pushed, TRACE_S), pushed, end)
     yield from spans_of_split_traces(hit, timeline, pushed)
+    yield from lost_totals(cause, since - LAST_S, end)
+
+
+def lost_totals(cause: table.Cause, begin: float, end: float) -> Iterator[Budget]:
+    """Returns the budgets for the span metrics and the totals of deltas in a lost backlog."""
     for harm, pause_s in ((Harm.COUNT_LOST, SPAN_S), (Harm.DELTA_LOST, DELTA_S)):
-        begin = since - LAST_S
         yield grant(cause, harm, items_in(end - begin, pause_s), begin, end)
 
 
