@@ -241,9 +241,12 @@ def backlog_overtaken_at_return(hit: Hit, timeline: Timeline) -> Iterator[Budget
 
 def requests_with_backlog(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
     """A member is cut off with the backlog of an outage, so its running requests hold that backlog. TCP delivers them after the holder has."""
-    for outage in timeline.during(hit.begin - SPAN_RETRY_S, hit.begin, "endpoint away"):
+    # A member that is stalled as it is cut off has sent nothing since its stall began.
+    stalls = timeline.during(hit.begin, hit.begin, "stalled")
+    silent = min([hit.begin, *(one.begin for one in stalls if one.members == hit.members)])
+    for outage in timeline.during(silent - SPAN_RETRY_S, silent, "endpoint away"):
         # `cut_off` has the spans of the last seconds.
-        spans = items_in(hit.begin - outage.begin + DECISION_WAIT_S, SPAN_S)
+        spans = items_in(silent - outage.begin + DECISION_WAIT_S, SPAN_S)
         cause, back = hit.cause(table.RETURN), hit.end - FLIGHT_S
         sent = grant(cause, Harm.SPAN_DOUBLED, spans, back, members=hit.members, across=hit.begin)
         yield dataclasses.replace(sent, side=hit.members)
