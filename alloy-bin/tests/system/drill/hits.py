@@ -187,8 +187,13 @@ class Timeline:
             event.end if event.kind == "full disk" else min(event.end, event.begin + DETECTION_S)
         )
         waiting = [self.members_in(at, "without discovery") for at in (event.begin, until)]
-        if event.kind == "split" and all(set(event.members) <= names for names in waiting):
+        lacks_discovery = all(set(event.members) <= names for names in waiting)
+        if event.kind == "split" and lacks_discovery:
             return False
+        # A member can become ready just as it is cut off, and the drill cannot ask it until it is back.
+        is_starting = set(event.members) <= self.members_in(event.begin, "starting")
+        if event.kind == "cut off" and is_starting and not lacks_discovery:
+            return True
         answers = [answer for answer in self.evidence.answers_of(target) if answer.at <= until]
         earlier = sum(answer.at <= event.begin for answer in answers)
         answers = answers[max(0, earlier - 1) :]
