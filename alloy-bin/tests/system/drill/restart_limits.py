@@ -32,6 +32,7 @@ TRACE_OFFER_S = 5
 def restart_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
     if hit.kind == "killed":
         yield from traces_of_earlier_kills(hit, timeline)
+        yield from traces_passed_on_at_start(hit, timeline)
         yield from backlog_with_lost_holder(hit, timeline)
         yield from backlog_split_off_without_holder(hit, timeline)
         yield from backlog_with_holder_across_split(hit, timeline)
@@ -65,6 +66,14 @@ def traces_of_earlier_kills(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
             return
         begin, end, ended = kill.begin - DECISION_WAIT_S - 1, kill.begin + FLIGHT_S, kill.begin
         yield from lost_traces(hit.cause(table.OVERLAP), TRACES, begin, end)
+
+
+def traces_passed_on_at_start(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """A member starts with undecided traces, and is killed as it passes them to their owners. Its next process does that again."""
+    for absence in own(hit, timeline.during(hit.begin - 1, hit.begin, "stopped", "killed")):
+        if absence != hit and not own(hit, timeline.during(absence.begin, hit.end, "volume lost")):
+            cause, first = absence.cause(table.SAMPLING), absence.begin - DECISION_WAIT_S
+            yield grant(cause, Harm.SPAN_DOUBLED, 2 * TRACES, first, across=hit.begin)
 
 
 def backlog_with_lost_holder(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
