@@ -133,7 +133,7 @@ impl SegmentHeader {
             self.salt,
             self.durable,
         ];
-        for (place, field) in bytes[8..].chunks_exact_mut(8).zip(fields) {
+        for (place, field) in bytes[8..].as_chunks_mut::<8>().0.iter_mut().zip(fields) {
             place.copy_from_slice(&field.to_le_bytes());
         }
         Summary(bytes)
@@ -157,7 +157,7 @@ impl SegmentHeader {
     /// [`Error::NewerVersion`]. It is returned before any field is read that a newer version may
     /// have moved.
     pub(crate) fn decode(block: &[u8], name: &str) -> Result<Option<SegmentHeader>> {
-        for copy in block.chunks_exact(COPY_BYTES).take(2) {
+        for copy in block.as_chunks::<COPY_BYTES>().0.iter().take(2) {
             if &copy[..OWN_AT] != MAGIC || u32_at(copy, CRC_AT) != crc32fast::hash(&copy[..CRC_AT])
             {
                 continue;

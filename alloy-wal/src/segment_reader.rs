@@ -253,13 +253,13 @@ impl<'a> SegmentReader<'a> {
             // Check whole blocks first: they are compared with vector instructions, five times as
             // fast as word by word. In a damaged part this runs for each word, so the comparison
             // must end at the first difference.
-            let blocks = rest.chunks_exact(ZEROS_BYTES);
+            let blocks = rest.as_chunks::<ZEROS_BYTES>().0.iter();
             let empty = blocks.take_while(|block| **block == ZEROS).count();
             if empty > 0 {
                 offset += (empty * ZEROS_BYTES) as u64;
                 continue;
             }
-            let words = rest.chunks_exact(ALIGNMENT);
+            let words = rest.as_chunks::<ALIGNMENT>().0.iter();
             let zeros = words.take_while(|word| word[4..] == [0; 4]).count();
             if zeros == 0 {
                 return Ok(Some(offset));

@@ -124,7 +124,7 @@ fn child(backend: Backend, directory: &std::path::Path, level: Level) {
     let log = backend.open(directory, options()).expect("opens");
     let consumer = log.consumer("c", Start::Oldest).expect("created");
     println!();
-    for step in 0.. {
+    for step in 0..=u64::MAX {
         append(&log, 1 + step % 3).expect("room");
         let now = level.reach(&log, step).expect("the disk works");
         println!("written {}", now.written);

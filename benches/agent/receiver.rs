@@ -184,7 +184,7 @@ impl Books {
                     .map(symbol)
                     .collect::<Option<Vec<&str>>>();
                 let texts = texts.context("a reference leads to no symbol")?;
-                let labels = texts.chunks_exact(2).map(|pair| (pair[0], pair[1]));
+                let labels = texts.as_chunks().0.iter().map(|&[name, text]| (name, text));
                 self.take_series(labels.collect(), &series.samples)?;
             }
         } else {

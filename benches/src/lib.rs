@@ -6,3 +6,7 @@
 #![forbid(unsafe_code)]
 
 pub mod wal;
+
+// Only benchmarks use these crates, but a dependency for development cannot be optional.
+#[cfg(feature = "agent")]
+use {alloy_bin as _, rcgen as _};

@@ -1,5 +1,9 @@
 //! Programs that use both libraries or the agent; see the folder.
 
+// Only an example uses the agent, but a dependency for development cannot be optional.
+#[cfg(feature = "agent")]
+use alloy_bin as _;
+
 /// Runs the examples of the guide as doc tests. They are here, because a library's package has no guide.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/guides/embed-alloy-wal.md")]

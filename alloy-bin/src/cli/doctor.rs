@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use self::gate::Gate;
 use super::cluster::{Agent, items, text};
-use super::print;
+use super::write_out;
 
 pub(super) const AFTER_HELP: &str = "\
 Examples:
@@ -89,7 +89,7 @@ pub(super) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
     } else {
         diagnosis.text()
     };
-    print(out.as_bytes())?;
+    write_out(out.as_bytes())?;
     Ok(if diagnosis.is_well {
         ExitCode::SUCCESS
     } else {

@@ -202,13 +202,19 @@ pub fn main_from(arguments: impl IntoIterator<Item: Into<OsString>>) -> ExitCode
     }
 }
 
+/// Writes the result of a command that has succeeded.
+fn print(text: &[u8]) -> anyhow::Result<ExitCode> {
+    write_out(text)?;
+    Ok(ExitCode::SUCCESS)
+}
+
 /// Writes to standard output, with styles only on a terminal. A closed pipe, as with `| head`, is not an error.
-pub(crate) fn print(text: &[u8]) -> anyhow::Result<ExitCode> {
+pub(crate) fn write_out(text: &[u8]) -> anyhow::Result<()> {
     match anstream::stdout().write_all(text) {
         Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
             Err(error).context("cannot write to standard output")
         }
-        _ => Ok(ExitCode::SUCCESS),
+        _ => Ok(()),
     }
 }
 

@@ -48,7 +48,7 @@ use self::test_file::{Expectation, Test, TestFile};
 use self::text_file::TextFile;
 use self::update::Update;
 use crate::cli::test::Flags;
-use crate::cli::{complain, print};
+use crate::cli::{complain, write_out};
 use crate::offline::Builder;
 
 /// The endings of the test files in a folder.
@@ -79,7 +79,7 @@ pub(crate) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
     if flags.update {
         write!(summary, ", {} updated", session.updated)?;
     }
-    print(format!("{summary}\n").as_bytes())?;
+    write_out(format!("{summary}\n").as_bytes())?;
     Ok(match session.failed {
         0 => ExitCode::SUCCESS,
         _ => ExitCode::FAILURE,
@@ -107,7 +107,7 @@ impl Session<'_> {
                 Ok(report) => report,
                 Err(error) => {
                     self.failed += 1;
-                    print(format!("FAIL {title}\n").as_bytes())?;
+                    write_out(format!("FAIL {title}\n").as_bytes())?;
                     complain(&format!("Error: {error:#}"));
                     continue;
                 }
@@ -122,7 +122,7 @@ impl Session<'_> {
                 self.failed += 1;
                 "FAIL"
             };
-            print(format!("{verdict} {title}\n{}", report.text).as_bytes())?;
+            write_out(format!("{verdict} {title}\n{}", report.text).as_bytes())?;
             for (expectation, arrived) in report.differences {
                 updates.push(Update {
                     test: index,

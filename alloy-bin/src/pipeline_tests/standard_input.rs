@@ -13,7 +13,7 @@ use super::record::{Clock, Pairs};
 use super::test_file::{Data, Input, Setting, batch_of_lines};
 use super::text_file::read_limited;
 use crate::cli::test::Flags;
-use crate::cli::{complain, print};
+use crate::cli::{complain, write_out};
 use crate::offline::{Builder, PathMap};
 
 pub(super) fn run(flags: &Flags, builder: &Builder) -> anyhow::Result<ExitCode> {
@@ -55,7 +55,7 @@ pub(super) fn run(flags: &Flags, builder: &Builder) -> anyhow::Result<ExitCode> 
         ]),
     };
     let flow = Flow::run(builder, &setting, &[input], Detail::Journeys)?;
-    print(report(&flow)?.as_bytes())?;
+    write_out(report(&flow)?.as_bytes())?;
     Ok(match flow.failures().next() {
         None => ExitCode::SUCCESS,
         Some(_) => ExitCode::FAILURE,

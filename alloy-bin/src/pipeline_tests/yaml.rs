@@ -62,10 +62,15 @@ pub(super) fn parse(text: &str) -> Result<Node, Error> {
         };
         let nothing = here(Content::List(Vec::new()));
         let (node, anchor) = match &event {
-            Event::Scalar(text, style, anchor, _) => {
+            Event::Scalar {
+                value: text,
+                style,
+                anchor_id: anchor,
+                ..
+            } => {
                 let content = match style {
-                    ScalarStyle::Plain => Content::Plain(text.to_string()),
-                    ScalarStyle::Literal => Content::Block(text.to_string()),
+                    ScalarStyle::Plain { .. } => Content::Plain(text.to_string()),
+                    ScalarStyle::Literal { .. } => Content::Block(text.to_string()),
                     _ => Content::Quoted(text.to_string()),
                 };
                 let bytes = NODE_BYTES + text.len();
@@ -77,22 +82,29 @@ pub(super) fn parse(text: &str) -> Result<Node, Error> {
                     *anchor,
                 )
             }
-            Event::Alias(anchor) => match anchors.get(anchor) {
+            Event::Alias {
+                anchor_id: anchor, ..
+            } => match anchors.get(anchor) {
                 Some(node) => (node.clone(), 0),
                 None => return Err(nothing.error("an alias cannot stand inside its anchor")),
             },
-            Event::SequenceStart(_, anchor, _) | Event::MappingStart(_, anchor, _) => {
+            Event::SequenceStart {
+                anchor_id: anchor, ..
+            }
+            | Event::MappingStart {
+                anchor_id: anchor, ..
+            } => {
                 if open.len() == DEPTH_MAX {
                     return Err(nothing.error(format!("more than {DEPTH_MAX} levels")));
                 }
                 open.push((nothing, *anchor, Vec::new()));
                 continue;
             }
-            Event::SequenceEnd | Event::MappingEnd => {
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
                 let (mut node, anchor, elements) = open.pop().expect("an end has a beginning");
                 node.bytes += elements.iter().map(|element| element.bytes).sum::<usize>();
                 node.content = Rc::new(match event {
-                    Event::MappingEnd => Content::Map(pairs(&elements)?),
+                    Event::MappingEnd { .. } => Content::Map(pairs(&elements)?),
                     _ => Content::List(elements),
                 });
                 (node, anchor)

@@ -105,7 +105,7 @@ impl Page {
     pub fn headings(&self) -> impl Iterator<Item = (usize, usize, &str)> {
         self.prose().filter_map(|(line, text)| {
             let level = text.bytes().take_while(|byte| *byte == b'#').count();
-            Some((line, level, text[level..].strip_prefix(' ')?)).filter(|_| level > 0)
+            (level > 0).then_some((line, level, text[level..].strip_prefix(' ')?))
         })
     }
 

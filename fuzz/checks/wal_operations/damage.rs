@@ -108,10 +108,15 @@ impl Harm {
 
 /// Returns the first copy of a segment's header that ends with its checksum.
 fn header(content: &[u8]) -> Option<&[u8]> {
-    content.chunks_exact(HEADER_BYTES).take(2).find(|copy| {
-        let (fields, checksum) = copy.split_at(HEADER_BYTES - 4);
-        crc32fast::hash(fields).to_le_bytes() == checksum
-    })
+    let (copies, _) = content.as_chunks::<HEADER_BYTES>();
+    copies
+        .iter()
+        .map(|copy| copy.as_slice())
+        .take(2)
+        .find(|copy| {
+            let (fields, checksum) = copy.split_at(HEADER_BYTES - 4);
+            crc32fast::hash(fields).to_le_bytes() == checksum
+        })
 }
 
 /// Finds the records in a file by their payloads, and returns the places of their frames.

@@ -73,7 +73,8 @@ impl Message {
         match take_u8(&mut bytes)? {
             kind @ (0 | 1) => {
                 let digest = take_u64(&mut bytes)?;
-                let reports = bytes.chunks_exact(REPORT_BYTES).map(read_report).collect();
+                let (reports, _) = bytes.as_chunks::<REPORT_BYTES>();
+                let reports = reports.iter().map(|report| read_report(report)).collect();
                 Ok(Message::Loads {
                     is_question: kind == 1,
                     digest,

@@ -65,6 +65,9 @@ fn read<T: DeserializeOwned>(text: &str, scalars: Scalars) -> Result<T, String> 
             max_depth: DEPTH_MAX,
             enforce_alias_anchor_ratio: false,
         },
+        // Templates often quote numbers and booleans.
+        coerce_quoted_scalars: true,
+        reject_tagged_field_names: false,
         strict_booleans: scalars == Scalars::Untyped,
         legacy_octal_numbers: scalars == Scalars::Untyped,
         alias_limits: serde_saphyr::alias_limits! { max_total_replayed_events: nodes_max },
@@ -83,6 +86,13 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
+
+    #[test]
+    fn quoted_numbers_and_booleans_are_read_where_one_is_expected_and_stay_text_elsewhere() {
+        let text = r#"["16", "true", "16"]"#;
+        let expected = (16, true, Value::from("16"));
+        assert_eq!(from_yaml::<(u16, bool, Value)>(text), Ok(expected));
+    }
 
     #[test]
     fn long_files_and_many_aliases_are_read_and_a_bomb_is_not() {

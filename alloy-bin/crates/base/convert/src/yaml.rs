@@ -88,17 +88,29 @@ fn first_document(text: &str, file: usize, findings: &Findings) -> Result<Node, 
         let place = Place::of(file, &span.start);
         weight += NODE_WEIGHT;
         let (node, anchor) = match event {
-            Event::Scalar(text, style, anchor, _) => {
+            Event::Scalar {
+                value: text,
+                style,
+                anchor_id: anchor,
+                ..
+            } => {
                 weight += text.len();
                 (scalar(&text, style, place), anchor)
             }
-            Event::Alias(anchor) => {
+            Event::Alias {
+                anchor_id: anchor, ..
+            } => {
                 let circular = || Fault(place, "an alias is inside its own anchor".to_owned());
                 let node = anchors.get(&anchor).ok_or_else(circular)?.clone();
                 weight += node.weight;
                 (Node { place, ..node }, 0)
             }
-            Event::SequenceStart(_, anchor, _) | Event::MappingStart(_, anchor, _) => {
+            Event::SequenceStart {
+                anchor_id: anchor, ..
+            }
+            | Event::MappingStart {
+                anchor_id: anchor, ..
+            } => {
                 open.push(Open {
                     place,
                     anchor,
@@ -106,7 +118,7 @@ fn first_document(text: &str, file: usize, findings: &Findings) -> Result<Node, 
                 });
                 continue;
             }
-            Event::SequenceEnd | Event::MappingEnd => {
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
                 let ended = open.pop().expect("the parser ends only what it has begun");
                 let anchor = ended.anchor;
                 (ended.close(&event)?, anchor)
@@ -127,14 +139,15 @@ fn first_document(text: &str, file: usize, findings: &Findings) -> Result<Node, 
         };
         parent.children.push(node);
     }
-    Ok(scalar(
-        "",
-        ScalarStyle::Plain,
-        Place {
+    Ok(Node {
+        place: Place {
             file,
             ..Place::START
         },
-    ))
+        content: Rc::new(Content::Null),
+        weight: NODE_WEIGHT,
+        depth: 0,
+    })
 }
 
 fn warn_of_next_document<'a>(
@@ -143,7 +156,10 @@ fn warn_of_next_document<'a>(
     findings: &Findings,
 ) {
     for (event, span) in rest.map_while(Result::ok) {
-        if matches!(event, Event::MappingStart(..) | Event::SequenceStart(..)) {
+        if matches!(
+            event,
+            Event::MappingStart { .. } | Event::SequenceStart { .. }
+        ) {
             let message = "only the first document of the file is read, as by the old program";
             findings.add(Level::Warning, Place::of(file, &span.start), message, "");
             return;
@@ -152,8 +168,8 @@ fn warn_of_next_document<'a>(
 }
 
 fn scalar(text: &str, style: ScalarStyle, place: Place) -> Node {
-    let is_null =
-        style == ScalarStyle::Plain && matches!(text, "" | "~" | "null" | "Null" | "NULL");
+    let is_null = matches!(style, ScalarStyle::Plain { .. })
+        && matches!(text, "" | "~" | "null" | "Null" | "NULL");
     let content = if is_null {
         Content::Null
     } else {
@@ -172,7 +188,7 @@ impl Open {
         let weight: usize = self.children.iter().map(|child| child.weight).sum();
         let depth = self.children.iter().map(|child| child.depth).max();
         let content = match end {
-            Event::MappingEnd => Content::Mapping(entries(&self.children)?),
+            Event::MappingEnd { .. } => Content::Mapping(entries(&self.children)?),
             _ => Content::List(self.children),
         };
         Ok(Node {

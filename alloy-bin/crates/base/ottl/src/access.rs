@@ -397,7 +397,7 @@ impl Access {
                 Some(fixed64_field(number, value as u64))
             }
             (Kind::Time, Value::Time(time)) => {
-                Some(fixed64_field(number, time.nanos() as u64)).filter(|_| time.nanos() != 0)
+                (time.nanos() != 0).then(|| fixed64_field(number, time.nanos() as u64))
             }
             (Kind::Double | Kind::DoublePoint, Value::Double(value)) => {
                 Some(fixed64_field(number, value.to_bits()))
@@ -457,7 +457,7 @@ impl Access {
                         (_, other) => return Err(expected("an int", &other)),
                     }
                 }
-                Some(delimited(number, &packed)).filter(|_| !packed.is_empty())
+                (!packed.is_empty()).then(|| delimited(number, &packed))
             }
             (kind, other) => return Err(expected(kind.wants(), &other)),
         })

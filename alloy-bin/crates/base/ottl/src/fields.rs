@@ -28,7 +28,7 @@ pub(crate) fn varint_field(number: u64, value: u64) -> Option<Vec<u8>> {
     let mut out = Vec::with_capacity(4);
     put_varint(&mut out, tag::of(number, tag::VARINT));
     put_varint(&mut out, value);
-    Some(out).filter(|_| value != 0)
+    (value != 0).then_some(out)
 }
 
 pub(crate) fn fixed64_field(number: u64, bits: u64) -> Vec<u8> {
@@ -101,9 +101,7 @@ pub(crate) fn fixed_list(field: Field<'_>, value: fn(u64) -> Value<'static>) -> 
     match field {
         Field::Fixed64(bits) => Value::List(vec![value(bits)]),
         Field::Bytes(packed) => {
-            let numbers = packed
-                .chunks_exact(8)
-                .map(|bytes| u64::from_le_bytes(bytes.try_into().expect("eight")));
+            let numbers = packed.as_chunks().0.iter().copied().map(u64::from_le_bytes);
             Value::List(numbers.map(value).collect())
         }
         _ => Value::Nil,

@@ -369,7 +369,7 @@ impl Proxy {
         let hosts = hosts
             .iter()
             .map(|host| host.strip_prefix("*.").unwrap_or(host));
-        let matcher = matcher.no(Vec::from_iter(hosts).join(",")).build();
+        let matcher = matcher.no(Vec::from_iter(hosts).join(",")).build_lossy();
         // The behaviour of Go: requests to this machine use the proxy only if there are no
         // exceptions at all.
         let spares_this_machine = options.from_environment || !options.no_proxy.is_empty();

@@ -88,7 +88,10 @@ pub(super) fn read(path: &Path) -> anyhow::Result<(Uri, HttpClientOptions)> {
 /// Reads the text of a kubeconfig file. Relative paths are relative to the folder of the file, as
 /// in kubectl.
 fn parse(text: &str, folder: &Path) -> anyhow::Result<(Uri, HttpClientOptions)> {
-    let file: File = serde_saphyr::from_str(text).context("it is not a kubeconfig file")?;
+    // Templates often quote booleans.
+    let options = serde_saphyr::options! { coerce_quoted_scalars: true };
+    let file: File = serde_saphyr::from_str_with_options(text, options)
+        .context("it is not a kubeconfig file")?;
     let name = &file.current_context;
     let context = file
         .contexts
@@ -173,6 +176,19 @@ clusters:
 - {name: a, cluster: {server: 'https://10.0.0.1:6443', certificate-authority: pki/ca.crt, tls-server-name: api}}
 users:
 ";
+
+    #[test]
+    fn a_quoted_boolean_is_read_as_a_plain_one() {
+        let read = |value: &str| {
+            let head = HEAD.replace(
+                "tls-server-name: api",
+                &format!("insecure-skip-tls-verify: {value}"),
+            );
+            parse(&format!("{head}- {{name: x}}"), Path::new("")).unwrap()
+        };
+        assert_eq!(read("'true'"), read("true"));
+        assert_ne!(read("'true'"), read("'false'"));
+    }
 
     #[test]
     fn the_current_context_says_where_and_who() {

@@ -68,7 +68,7 @@ impl SlotFile {
             ..Places::default()
         };
         let mut slots_of_last_run = HashMap::new();
-        for (place, entry) in bytes.chunks_exact(ENTRY_BYTES).enumerate() {
+        for (place, entry) in bytes.as_chunks::<ENTRY_BYTES>().0.iter().enumerate() {
             let entry = decode(entry).filter(|(_, slot_ms)| now_ms - slot_ms < forget_after_ms);
             // A target that was discarded and came back may have an older entry at another place.
             match entry.filter(|(key, slot_ms)| {
@@ -186,7 +186,7 @@ fn read_intact(path: &Path) -> Vec<u8> {
     let mut bytes = read.ok().flatten().unwrap_or_default();
     let mut is_damaged = !bytes.len().is_multiple_of(ENTRY_BYTES);
     bytes.truncate(bytes.len() / ENTRY_BYTES * ENTRY_BYTES);
-    for entry in bytes.chunks_exact_mut(ENTRY_BYTES) {
+    for entry in bytes.as_chunks_mut::<ENTRY_BYTES>().0 {
         if *entry != [0; ENTRY_BYTES] && decode(entry).is_none() {
             entry.fill(0);
             is_damaged = true;

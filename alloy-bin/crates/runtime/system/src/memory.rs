@@ -177,7 +177,7 @@ struct BusyWorker<'b>(&'b AtomicUsize);
 impl<'b> BusyWorker<'b> {
     /// Returns `None` if no other one of the `workers` would stay free.
     fn take(busy: &'b AtomicUsize, workers: usize) -> Option<Self> {
-        busy.fetch_update(Relaxed, Relaxed, |busy| {
+        busy.try_update(Relaxed, Relaxed, |busy| {
             (busy + 1 < workers).then_some(busy + 1)
         })
         .ok()?;
@@ -377,12 +377,7 @@ impl Reservation {
         };
         let most = self.budget.bytes - bytes.min(self.budget.bytes / 16);
         let add = |used: usize| used.checked_add(more).filter(|used| *used <= most);
-        if self
-            .budget
-            .used
-            .fetch_update(Relaxed, Relaxed, add)
-            .is_err()
-        {
+        if self.budget.used.try_update(Relaxed, Relaxed, add).is_err() {
             return false;
         }
         self.held = bytes;

@@ -343,7 +343,7 @@ impl Follower {
             // The bytes after the NUL bytes are read next: the rest of this block may be too small
             // for the longest line.
             (self.nuls_to, self.tried) = (from + nuls as u64, from + nuls as u64);
-            self.hole = Some(self.nuls_to).filter(|_| nuls == bytes.len());
+            self.hole = (nuls == bytes.len()).then_some(self.nuls_to);
             return None;
         }
         let repeated = self
@@ -378,7 +378,7 @@ impl Follower {
             if found.taken < taken && may_go_on && is_hole(&bytes[at + found.taken..]) {
                 // The program may have reserved space for the text that it is writing, so this may
                 // be the first half of a line.
-                self.hole = Some(from + (at + found.taken) as u64).filter(|_| lines.is_empty());
+                self.hole = lines.is_empty().then_some(from + (at + found.taken) as u64);
                 break;
             }
             let begin = if from == 0 && at == 0 && found.begin == 0 {

@@ -146,7 +146,8 @@ impl Journal {
         for slot in slots.chunks(SLOT_BYTES).take(SLOTS_MAX as usize) {
             // The older half may belong to a file that had the slot before. That file's newest
             // position is not in this slot.
-            let halves = slot.chunks_exact(HALF_BYTES).filter_map(decode);
+            let (halves, _) = slot.as_chunks::<HALF_BYTES>();
+            let halves = halves.iter().filter_map(|half| decode(half));
             let Some((sequence, noted)) = halves.max_by_key(|(sequence, _)| *sequence) else {
                 continue;
             };

@@ -211,9 +211,8 @@ fn sorted(files: Vec<Rotated>) -> Vec<Rotated> {
     // creation, after which the program may still have written to the file before it.
     let is_plain = |file: &Rotated| file.format.is_none() && !file.is_empty;
     let plain = files.iter().filter(|file| is_plain(file)).count();
-    let time = |file: &Rotated| {
-        Some(file.written).filter(|_| is_plain(file) || plain < 2 && !file.is_empty)
-    };
+    let time =
+        |file: &Rotated| (is_plain(file) || plain < 2 && !file.is_empty).then_some(file.written);
     let names: Vec<_> = files
         .iter()
         .filter_map(|file| Some((file.name.as_ref()?, time(file))))

@@ -75,7 +75,7 @@ pub(crate) fn put_mark(out: &mut Vec<u8>, state: State, id: TraceId, end: u64) {
 
 /// Reads the marks of a record. What is no mark is skipped: the spans are then decided once more.
 pub(crate) fn read_marks(marks: &[u8]) -> impl Iterator<Item = (State, TraceId, u64)> {
-    marks.chunks_exact(MARK_BYTES).filter_map(|mark| {
+    marks.as_chunks::<MARK_BYTES>().0.iter().filter_map(|mark| {
         let (state, rest) = mark.split_first()?;
         let (id, end) = rest.split_at(16);
         Some((

@@ -1,6 +1,6 @@
 //! Reads, writes, syncs and the times of files. The files are real; a full, slow or hanging disk is simulated.
 
-use std::ffi::{CStr, CString, c_char, c_int, c_uint};
+use std::ffi::{CStr, CString, c_char, c_int, c_uint, c_void};
 
 use libc::iovec;
 
@@ -44,18 +44,18 @@ unsafe extern "C" fn close(fd: c_int) -> c_int {
 }
 
 #[unsafe(no_mangle)]
-unsafe extern "C" fn read(fd: c_int, buffer: *mut u8, bytes: usize) -> isize {
+unsafe extern "C" fn read(fd: c_int, buffer: *mut c_void, bytes: usize) -> isize {
     match is_simulated(fd) {
-        true => unsafe { recv(fd, buffer, bytes, 0) },
+        true => unsafe { recv(fd, buffer.cast(), bytes, 0) },
         false => unsafe { system_call!(libc::SYS_read, fd, buffer, bytes) as isize },
     }
 }
 
 #[unsafe(no_mangle)]
-unsafe extern "C" fn write(fd: c_int, data: *const u8, bytes: usize) -> isize {
+unsafe extern "C" fn write(fd: c_int, data: *const c_void, bytes: usize) -> isize {
     // The message of a panic in this library must not need its state.
     if fd > libc::STDERR_FILENO && is_simulated(fd) {
-        return unsafe { send(fd, data, bytes, 0) };
+        return unsafe { send(fd, data.cast(), bytes, 0) };
     }
     if !admit_write(fd, None, bytes, || false) {
         return to_libc(Err(libc::ENOSPC)) as isize;
@@ -71,7 +71,7 @@ unsafe extern "C" fn writev(fd: c_int, parts: *const iovec, count: c_int) -> isi
             std::slice::from_raw_parts(part.iov_base.cast::<u8>(), part.iov_len)
         });
     }
-    unsafe { write(fd, data.as_ptr(), data.len()) }
+    unsafe { write(fd, data.as_ptr().cast(), data.len()) }
 }
 
 #[unsafe(no_mangle)]

@@ -163,8 +163,7 @@ fn murmur3_32(bytes: &[u8]) -> u32 {
             .fold(0_u32, |word, byte| word << 8 | u32::from(*byte))
     };
     let mut hash = 0_u32;
-    let blocks = bytes.chunks_exact(4);
-    let tail = blocks.remainder();
+    let (blocks, tail) = bytes.as_chunks::<4>();
     for block in blocks {
         hash = (hash ^ scramble(word(block)))
             .rotate_left(13)
@@ -189,8 +188,7 @@ fn murmur3_128(bytes: &[u8]) -> [u8; 16] {
     let first = |word: u64| word.wrapping_mul(ONE).rotate_left(31).wrapping_mul(TWO);
     let second = |word: u64| word.wrapping_mul(TWO).rotate_left(33).wrapping_mul(ONE);
     let (mut low, mut high) = (0_u64, 0_u64);
-    let blocks = bytes.chunks_exact(16);
-    let tail = blocks.remainder();
+    let (blocks, tail) = bytes.as_chunks::<16>();
     for block in blocks {
         low = (low ^ first(word(&block[..8])))
             .rotate_left(27)

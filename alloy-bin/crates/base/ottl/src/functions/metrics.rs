@@ -263,7 +263,7 @@ fn temporality(name: Option<&str>) -> std::result::Result<u64, String> {
 fn set_text(metric: &mut Message<'_>, number: u64, text: &str) {
     let mut field = Vec::new();
     put_delimited(&mut field, number, text.as_bytes());
-    metric.set(number, Some(field).filter(|_| !text.is_empty()));
+    metric.set(number, (!text.is_empty()).then_some(field));
 }
 
 /// Adds a metric behind those of the scope.

@@ -282,7 +282,7 @@ mod tests {
     async fn nobody_waits_for_another_stream_or_for_a_wrong_clock() {
         let (pace, stored) = (Pace::default(), Mutex::default());
         let late = async {
-            for tenth in 0.. {
+            for tenth in 0..=i64::MAX {
                 let time_ns = NOW_NS - 20 * STEP_NS + tenth * SECOND_NS / 10;
                 offer(&pace, &batch(1, [time_ns].into_iter()), 7, &stored).await;
                 tokio::time::sleep(Duration::from_millis(100)).await;

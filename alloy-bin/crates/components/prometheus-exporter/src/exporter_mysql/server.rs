@@ -68,7 +68,7 @@ impl Connector {
         };
         Ok(Connector {
             options,
-            plain: Some(plain).filter(|_| source.may_be_plain && !is_plain),
+            plain: (source.may_be_plain && !is_plain).then_some(plain),
             timeout: source.timeout,
             read_timeout: source.read_timeout,
             setup,

@@ -291,7 +291,7 @@ pub(super) fn sockstat(host: &Host, page: &mut Page) -> io::Result<()> {
         for line in optional(&host.proc(file))?.unwrap_or_default().lines() {
             let (protocol, pairs) = line.split_once(':').ok_or_else(|| malformed(line))?;
             let fields: Vec<&str> = pairs.split_ascii_whitespace().collect();
-            for pair in fields.chunks_exact(2) {
+            for pair in fields.as_chunks::<2>().0 {
                 let (state, value) = (pair[0], parse::<f64>(pair[1])?);
                 if protocol == "sockets" {
                     gauge("node_sockstat_sockets_used", "Sockets that are open.").put(

@@ -662,7 +662,7 @@ async fn a_member_that_starts_alone_holds_no_sample_back() {
     let check = async |refusal: (u16, &'static str)| {
         let mut world = World::new().await;
         let store = store::Store::of(&mut world).await;
-        store.refuse(move |sample| Some(refusal).filter(|_| sample.time == 0));
+        store.refuse(move |sample| (sample.time == 0).then_some(refusal));
         let nobody = alloy_testing::process::free_addresses(1).unwrap()[0].to_string();
         let alone = member_that_joins(&world, "alone", Some(nobody), DEFAULT).await;
         let _sending = send(&alone.outbox);

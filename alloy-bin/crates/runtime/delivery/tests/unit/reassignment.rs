@@ -2,7 +2,6 @@
 //! removed.
 
 use super::*;
-use alloy_formats::telemetry::Collect as _;
 
 fn block(url: &str, name: Option<&str>) -> EndpointBlock {
     EndpointBlock {

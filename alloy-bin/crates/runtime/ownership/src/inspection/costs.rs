@@ -86,7 +86,11 @@ impl Ownership {
             .member()
             .ask_members(&others, COSTS, PATIENCE, question)
             .await;
-        for mut entry in answers.values().flat_map(|answer| answer.chunks_exact(24)) {
+        for entry in answers
+            .values()
+            .flat_map(|answer| answer.as_chunks::<24>().0)
+        {
+            let mut entry = entry.as_slice();
             costs.insert((entry.get_u64_le(), entry.get_u64_le()), entry.get_f64_le());
         }
         costs
@@ -99,10 +103,8 @@ impl Ownership {
             return;
         };
         if kind == 0 {
-            let keys = bytes
-                .chunks_exact(8)
-                .map(|mut key| key.get_u64_le())
-                .collect();
+            let keys = bytes.as_chunks().0.iter().copied();
+            let keys = keys.map(u64::from_le_bytes).collect();
             let mut answer = vec![1];
             answer.put_u64_le(id);
             for ((component, key), cost) in self.own_costs(&keys) {
