@@ -140,7 +140,7 @@ class Agent:
         name: str,
         program: str,
         folder: pathlib.Path,
-        others: list["Agent"],
+        others: list[Agent],
         flags: tuple[str, ...] = (),
     ) -> None:
         with socket.create_server(("127.0.0.1", 0)) as free:

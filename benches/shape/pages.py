@@ -63,7 +63,7 @@ class Page:
             else "text/plain; version=0.0.4; charset=utf-8"
         )
 
-    def first_state(self, name: str, family: Family) -> list["Series"]:
+    def first_state(self, name: str, family: Family) -> list[Series]:
         states = []
         for index, pattern in enumerate(family.series):
             is_probe = family.is_kept and self.kept % SERIES_PER_PROBE == SERIES_PER_PROBE // 2
@@ -79,7 +79,7 @@ class Page:
             states.append(Series(pattern, head, value, is_probe, place * 7919 % READING_MS))
         return states
 
-    def edition(self, number: int, families: list[Family], series: list[list["Series"]]) -> bytes:
+    def edition(self, number: int, families: list[Family], series: list[list[Series]]) -> bytes:
         lines = []
         for family, states in zip(families, series, strict=True):
             name = family.name.removesuffix("_total") if self.style.has_exemplars else family.name
@@ -91,7 +91,7 @@ class Page:
         lines.append("# EOF\n" if self.style.has_exemplars else "")
         return gzip.compress("\n".join(lines).encode(), compresslevel=4)
 
-    def next_line(self, series: "Series", number: int) -> str:
+    def next_line(self, series: Series, number: int) -> str:
         style, luck, tail = self.style, self.random.random(), ""
         if series.is_probe:
             series.value = number + 1

@@ -47,7 +47,7 @@ class Result:
     faults: list[str] = dataclasses.field(default_factory=list)
 
     @staticmethod
-    def load(path: pathlib.Path) -> "Result":
+    def load(path: pathlib.Path) -> Result:
         saved = json.loads(path.read_text())
         return Result(saved["work"], [Row(**row) for row in saved["rows"]], saved["faults"])
 

@@ -9,7 +9,7 @@
 #   ARCH     amd64 or arm64: static binaries for these. This needs rustup, and fetches zig from PyPI for the C parts.
 #            Without ARCH, the binary is for this machine and its C library, and the installed Rust and C compiler build it.
 #
-# Needs Python 3.9 or newer, and for the images apt-get. The same commit, toolchain and packages give the same bytes.
+# Needs Python 3.11 or newer, and for the images apt-get. The same commit, toolchain and packages give the same bytes.
 set -euo pipefail
 usage() {
     sed -n '2,/^set/s/^# \?//p' "$root/charts/image/build.sh" >&2

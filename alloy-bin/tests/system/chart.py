@@ -25,7 +25,7 @@ from typing import Any, NamedTuple
 
 from lib.tools import only_one, restart_with
 
-restart_with("chart", ["kubernetes-validate==1.37.0", "PyYAML==6.0.3", "jsonschema==4.26.0"])
+restart_with("chart", ["kubernetes-validate==1.37.0", "PyYAML==6.0.5", "jsonschema==4.26.0"])
 
 import chart_cases
 import chart_keys

@@ -563,7 +563,7 @@ class Module:
     def names_in(self, use: str) -> frozenset[str]:
         return frozenset(re.findall(r"\w+", use)).intersection(self.names)
 
-    def without(self, earlier: list["Module"]) -> "Module":
+    def without(self, earlier: list[Module]) -> Module:
         """Returns the uses and names that the earlier modules lack, and the names that these uses need."""
         # The same text means something else if an import hides a name of the prelude.
         known = {(use, module.names_in(use)) for module in earlier for use in module.uses}

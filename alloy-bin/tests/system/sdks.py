@@ -41,15 +41,14 @@ JAEGER = [
     "opentelemetry-exporter-jaeger-thrift==1.21.0",
 ]
 NODE = [
-    "api@1.9.1",
-    "api-logs@0.223.3",
-    "resources@2.12.2",
-    "sdk-metrics@2.12.1",
-    "sdk-trace-base@2.12.2",
-    "sdk-logs@0.223.2",
+    "api@1.10.0",
+    "resources@3.2.0",
+    "sdk-metrics@3.2.0",
+    "sdk-trace@3.2.0",
+    "sdk-logs@3.2.0",
 ]
 NODE += [
-    f"exporter-{signal}-otlp-{way}@0.223.2"
+    f"exporter-{signal}-otlp-{way}@0.303.0"
     for signal in ("metrics", "logs", "trace")
     for way in ("grpc", "http", "proto")
 ]

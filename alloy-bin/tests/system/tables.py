@@ -16,7 +16,7 @@ from typing import Any
 
 from lib.tools import restart_with
 
-restart_with("yaml", ["PyYAML==6.0.3"])
+restart_with("yaml", ["PyYAML==6.0.5"])
 
 import yaml
 from lib import ROOT, need

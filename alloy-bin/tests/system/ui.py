@@ -19,7 +19,7 @@ from lib import FOLDER, OPTIONS, cluster, fail, main, members_agree, say, start
 from playwright.sync_api import Browser, Page, expect, sync_playwright
 
 TARGETS, PATIENCE_MS = 5000, 120_000
-CHROMIUM, AXE = os.environ.get("CHROMIUM", "/usr/bin/chromium"), ["axe-core@4.14.1"]
+CHROMIUM, AXE = os.environ.get("CHROMIUM", "/usr/bin/chromium"), ["axe-core@4.14.2"]
 ARGUMENTS = [
     "--no-sandbox",
     "--disable-gpu",

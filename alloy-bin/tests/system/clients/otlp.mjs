@@ -6,7 +6,7 @@ const load = createRequire(`${modules}/`);
 const { resourceFromAttributes } = load("@opentelemetry/resources");
 const { MeterProvider, PeriodicExportingMetricReader, InMemoryMetricExporter, AggregationTemporality } = load("@opentelemetry/sdk-metrics");
 const { LoggerProvider, SimpleLogRecordProcessor, InMemoryLogRecordExporter } = load("@opentelemetry/sdk-logs");
-const { BasicTracerProvider, SimpleSpanProcessor, InMemorySpanExporter } = load("@opentelemetry/sdk-trace-base");
+const { TracerProvider, SimpleSpanProcessor, InMemorySpanExporter } = load("@opentelemetry/sdk-trace");
 
 const exporters = (kind, options) =>
   [["metrics", "OTLPMetricExporter"], ["logs", "OTLPLogExporter"], ["trace", "OTLPTraceExporter"]].map(([signal, name]) => {
@@ -26,7 +26,7 @@ for (let round = 0; round < Number(rounds); round++) {
     const meters = new MeterProvider({ resource, readers: [reader] });
     const logs = new InMemoryLogRecordExporter(), spans = new InMemorySpanExporter();
     const loggers = new LoggerProvider({ resource, processors: [new SimpleLogRecordProcessor({ exporter: logs })] });
-    const tracers = new BasicTracerProvider({ resource, spanProcessors: [new SimpleSpanProcessor(spans)] });
+    const tracers = new TracerProvider({ resource, spanProcessors: [new SimpleSpanProcessor({ exporter: spans })] });
     const names = Array.from({ length: 20 }, (_, index) => `js.${transport}.${round}.${index}`);
     names.forEach((name, index) => {
       meters.getMeter("test").createUpDownCounter("m." + name).add(index * 3 - 7);

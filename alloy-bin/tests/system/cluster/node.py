@@ -33,7 +33,7 @@ class Node:
         self.disk, self.logs = scratch() / self.name, FOLDER / self.name
         self.program = Program(self.name, [])
 
-    def launch(self, nodes: list["Node"]) -> None:
+    def launch(self, nodes: list[Node]) -> None:
         self.connect(nodes)
         self.write_files()
         cgroups = {names: parent / self.name for names, parent in own_cgroups().items()}
@@ -61,7 +61,7 @@ class Node:
         run("ip", "link", "delete", self.name)
         self.program.kill()
 
-    def connect(self, nodes: list["Node"]) -> None:
+    def connect(self, nodes: list[Node]) -> None:
         run("ip", "netns", "add", self.name)
         outside = [
             f"link add {self.name} master lan up type veth peer name eth0 netns {self.name}",

@@ -57,7 +57,7 @@ class Fault:
     lasts_s: float
     members: tuple[str, ...]
 
-    def overlaps(self, other: "Fault") -> bool:
+    def overlaps(self, other: Fault) -> bool:
         return (
             self.at_s < other.at_s + other.lasts_s + RESTART_S
             and other.at_s < self.at_s + self.lasts_s + RESTART_S

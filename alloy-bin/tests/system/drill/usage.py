@@ -29,7 +29,7 @@ class Usage:
     disk_mib: float
 
     @staticmethod
-    def least(pid: int, volume: pathlib.Path) -> "Usage":
+    def least(pid: int, volume: pathlib.Path) -> Usage:
         """Returns the lowest values of a while, because requests, threads and segments come and go."""
         process = pathlib.Path(f"/proc/{pid}")
         before, end = threads_of(process), time.time() + LOOK_S
@@ -49,7 +49,7 @@ class Usage:
         memory_mib, open_files, disk_mib = map(min, zip(*seen, strict=True))
         return Usage(memory_mib, int(open_files), threads, disk_mib)
 
-    def growth_since(self, first: "Usage") -> list[str]:
+    def growth_since(self, first: Usage) -> list[str]:
         """Returns the names of the values that have grown by more than chance.
 
         The number of connections varies. A WAL can keep a segment of 1 MiB for its labels, and `states.log` grows by as much.
@@ -78,7 +78,7 @@ def threads_of(process: pathlib.Path) -> dict[str, dict[str, str]]:
     for task in (process / "task").iterdir():
         try:
             status = status_of(task)
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             continue
         threads[task.name] = {name: status[name] for name in ("Name", "voluntary_ctxt_switches")}
     return threads

@@ -191,7 +191,7 @@ class World:
             connection.sock.settimeout(8)
             connection.request("POST", f"/v1/{signal}", body, {"Content-Type": "application/json"})
             status = connection.getresponse().status
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             pass
         connection.close()
         if status == 200:

@@ -13,9 +13,8 @@ import urllib.error
 import urllib.parse
 import urllib.request
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any, ClassVar, NoReturn, TypeVar
+from typing import Any, ClassVar, NoReturn
 
-T = TypeVar("T")
 ROOT = pathlib.Path(__file__).resolve().parents[4]
 CACHE = pathlib.Path(
     os.environ.get("ALLOY_CI_CACHE", pathlib.Path.home() / ".cache/alloy-ci")
@@ -72,7 +71,7 @@ def run(*command: object, text: str | None = None) -> str:
     )
 
 
-def wait_until(what: str, condition: Callable[[], T], patience_s: float = PATIENCE_S) -> T:
+def wait_until[T](what: str, condition: Callable[[], T], patience_s: float = PATIENCE_S) -> T:
     """Asks again and again until the condition holds. Returns what it has returned."""
     deadline = time.monotonic() + patience_s
     while True:
@@ -90,7 +89,7 @@ def wait_until(what: str, condition: Callable[[], T], patience_s: float = PATIEN
 class Program:
     """A child process. It is ready when it answers at a path of its port or, without a port, when there is that file."""
 
-    started: ClassVar[list["Program"]] = []
+    started: ClassVar[list[Program]] = []
 
     def __init__(
         self,

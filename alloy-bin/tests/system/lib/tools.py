@@ -14,8 +14,8 @@ from .programs import CACHE
 # OpenTelemetry's SDK for Python.
 SDK = [
     "opentelemetry-sdk==1.46.2",
-    "opentelemetry-exporter-otlp-proto-grpc==1.46.1",
-    "opentelemetry-exporter-otlp-proto-http==1.46.1",
+    "opentelemetry-exporter-otlp-proto-grpc==1.46.2",
+    "opentelemetry-exporter-otlp-proto-http==1.46.2",
 ]
 
 
