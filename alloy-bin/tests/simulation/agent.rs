@@ -139,11 +139,16 @@ fn program() -> PathBuf {
     std::path::absolute(chosen.unwrap_or(env!("CARGO_BIN_EXE_alloy").into())).unwrap()
 }
 
-/// Cargo puts the library beside the test program.
+/// Cargo tells a test no path of a library. It puts each build of a package into `build/PACKAGE/HASH/out`, also this test.
+/// It has just brought one build of the library up to date, so the newest one has the present code.
 fn shim() -> PathBuf {
-    let path = std::env::current_exe()
-        .unwrap()
-        .with_file_name("libsimulation_shim.so");
-    assert!(path.exists(), "{} is missing", path.display());
+    let test = std::env::current_exe().unwrap();
+    let folder = test.ancestors().nth(4).unwrap().join("simulation-shim");
+    let builds = std::fs::read_dir(&folder).into_iter().flatten().flatten();
+    let libraries = builds.map(|build| build.path().join("out/libsimulation_shim.so"));
+    let newest = libraries
+        .filter_map(|path| Some((path.metadata().ok()?.modified().ok()?, path)))
+        .max();
+    let (_, path) = newest.unwrap_or_else(|| panic!("{} has no library", folder.display()));
     path
 }
