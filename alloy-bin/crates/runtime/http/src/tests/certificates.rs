@@ -10,8 +10,13 @@ fn self_signed(change: impl FnOnce(&mut CertificateParams)) -> (String, KeyPair)
     let mut params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     change(&mut params);
-    let key = KeyPair::generate().unwrap();
+    let key = new_key();
     (params.self_signed(&key).unwrap().pem(), key)
+}
+
+/// Returns a key with the algorithm that [`of_version_1`] names.
+fn new_key() -> KeyPair {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()
 }
 
 fn server_builder() -> rustls::ConfigBuilder<rustls::ServerConfig, rustls::WantsVerifier> {
@@ -75,7 +80,7 @@ async fn an_expired_certificate_is_refused_although_it_is_its_own_authority() {
 /// Old devices have certificates of version 1 and short keys, which webpki cannot read.
 #[tokio::test]
 async fn any_certificate_is_taken_without_verification() {
-    let key = KeyPair::generate().unwrap();
+    let key = new_key();
     let server = server(CertificateDer::from(b"no certificate".to_vec()), &key).await;
     let client = client("tls_config {\ninsecure_skip_verify = true\n}");
     assert_eq!(
@@ -161,7 +166,7 @@ fn of_version_1(key: &KeyPair, issuer: &KeyPair, not_after: &[u8]) -> Certificat
 #[tokio::test]
 async fn certificates_of_version_1_serve_and_identify_clients() {
     let (authority, authority_key) = self_signed(|_| {});
-    let (key, stranger) = (KeyPair::generate().unwrap(), KeyPair::generate().unwrap());
+    let (key, stranger) = (new_key(), new_key());
     let private = |key: &KeyPair| private_key(key.serialize_pem().as_bytes()).unwrap();
     let valid = of_version_1(&key, &authority_key, b"29990101000000Z");
     own_certificate(vec![valid.clone()], private(&stranger)).unwrap_err();
