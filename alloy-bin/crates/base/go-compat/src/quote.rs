@@ -1,6 +1,9 @@
 //! Texts in quotes with the escapes of Go, as its `strconv` writes and reads them.
 
 use std::io::Write as _;
+use std::sync::LazyLock;
+
+use regex::Regex;
 
 /// Returns a text in double quotes, like Go's `strconv.Quote`.
 pub fn quote(text: &str) -> String {
@@ -53,12 +56,14 @@ fn put_escape(out: &mut Vec<u8>, c: char) {
     written.expect("a Vec takes every write");
 }
 
+/// As in Go, letters, marks, numbers, punctuation, symbols and the ASCII space are printable.
 fn is_printable(c: char) -> bool {
+    static PRINTABLE: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r"[\pL\pM\pN\pP\pS]").expect("it is valid"));
     if c.is_ascii() {
         return !c.is_ascii_control();
     }
-    // The standard library escapes what is not printable. It also escapes a combining mark, unless a letter precedes it.
-    format!("a{c}").escape_debug().count() == 2
+    PRINTABLE.is_match(c.encode_utf8(&mut [0; 4]))
 }
 
 /// An escape that Go refuses.
