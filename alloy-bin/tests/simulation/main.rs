@@ -351,13 +351,9 @@ fn the_relief_of_a_member_that_waits_for_a_rollout_counts_from_its_readiness() {
                 23000 to 90000 ms: NoEndpoint (1)";
     let mut evidence = simulate(&Schedule::parse(text).unwrap()).evidence;
     // The member is ready at 58 s. The time that its relief takes differs from build to build, so the test sets it.
-    let lives = evidence.run(Stream::SharedLines).history.items.values_mut();
-    for life in lives {
-        if let (Some(accepted), Some(stored)) = (life.accepted.first(), life.stored.first_mut())
-            && accepted.at > 58_000
-            && stored.at > accepted.at + 10_000
-        {
-            stored.at = stored.at.max(92_000);
+    for (item, step) in &mut evidence.run(Stream::SharedLines).history.advances {
+        if item.due() > 58_000 && step.at > item.due() + 10_000 {
+            step.at = step.at.max(92_000);
         }
     }
     let is_late = |evidence: &Evidence| {
