@@ -139,8 +139,8 @@ fn program() -> PathBuf {
     std::path::absolute(chosen.unwrap_or(env!("CARGO_BIN_EXE_alloy").into())).unwrap()
 }
 
-/// Cargo tells a test no path of a library. It puts each build of a package into `build/PACKAGE/HASH/out`, also this test.
-/// It has just brought one build of the library up to date, so the newest one has the present code.
+/// Returns the path of the library that the agents preload. Cargo keeps each build of a package in `build/PACKAGE/HASH/out`,
+/// and rebuilds the library before this test, so the newest build has the present code.
 fn shim() -> PathBuf {
     let test = std::env::current_exe().unwrap();
     let folder = test.ancestors().nth(4).unwrap().join("simulation-shim");
