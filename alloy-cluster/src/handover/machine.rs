@@ -285,7 +285,7 @@ impl Handover {
         for key in self.loans(|loan| matches!(loan, Loan::Lent(to) | Loan::Offered(to) if change.restarted.contains(to))) {
             self.set_loan(now, key, None);
         }
-        self.table.renew_copies(now, &change.restarted);
+        self.table.renew_copies(now, &view, &change.restarted);
     }
 
     /// Returns true if this node may work on the key at this moment. Check it before a piece of work begins, and again

@@ -2,7 +2,8 @@
 //! acknowledged.
 //!
 //! If the members save their states, the next member in rank gets a second copy, for which nothing waits. So a state
-//! survives when its owner and its successor fail together.
+//! survives when its owner and its successor fail together. If too few members are active for these two copies, joining
+//! members get them, because they take the keys when the active ones have stopped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -13,7 +14,7 @@ use super::steps::StepLimits;
 use super::table::Entries;
 use super::types::Version;
 use super::wire::{MESSAGE_BYTES, Message, StateCopy};
-use crate::membership::NodeName;
+use crate::membership::{NodeName, Phase, View};
 use crate::sharding::Key;
 use crate::sweep::Sweep;
 use crate::timeouts::{CONFIRM_TIMEOUT, TICK};
@@ -21,9 +22,11 @@ use crate::timeouts::{CONFIRM_TIMEOUT, TICK};
 /// Largest number of batches that wait for an acknowledgement. The keys of older batches are sent
 /// again.
 const BATCHES_MAX: usize = 256;
+/// Number of other members that have a saved state.
+const SAVED_COPIES: usize = 2;
 
-/// The states that one round sends, by receiver.
-type Outgoing = BTreeMap<NodeName, Vec<(Key, StateCopy)>>;
+/// The states that one round sends, each with the member that keeps its copy, if there is one.
+type Due = Vec<(Key, Option<NodeName>, StateCopy)>;
 
 /// The keys whose current states the successors do not have yet.
 #[derive(Default)]
@@ -39,6 +42,8 @@ pub(super) struct Replicas {
     sweep: Sweep,
     /// True while the next copies wait for the acknowledgement of earlier ones.
     is_congested: bool,
+    /// The joining members that get saved states in place of active ones.
+    joining: Vec<NodeName>,
 }
 
 struct Batch {
@@ -57,6 +62,20 @@ impl Replicas {
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.flush_at
+    }
+
+    pub(super) fn follow_view(&mut self, view: &View, me: &NodeName) {
+        let others_in = |phase| {
+            let members = view.members().iter().filter(move |one| one.phase == phase);
+            members.map(|one| &one.node.name).filter(|name| *name != me)
+        };
+        let lacking = SAVED_COPIES.saturating_sub(others_in(Phase::Active).count());
+        self.joining = others_in(Phase::Joining).take(lacking).cloned().collect();
+    }
+
+    /// Returns true if a joining member gets saved states.
+    pub(super) fn has_joining(&self) -> bool {
+        !self.joining.is_empty()
     }
 
     /// Returns the newest version of the key's state that its successor has.
@@ -83,14 +102,14 @@ impl Replicas {
         self.flush_at.get_or_insert(earliest.max(now));
     }
 
-    /// Returns the changed states for each successor, if it is time. The caller passes them to [`Self::send`].
+    /// Returns the changed states, if it is time. The caller passes them to [`Self::send`].
     pub(super) fn take_due(
         &mut self,
         now: Instant,
         limits: StepLimits,
         me: &NodeName,
         entries: &Entries,
-    ) -> Option<Outgoing> {
+    ) -> Option<Due> {
         self.flush_at.take_if(|at| *at <= now)?;
         self.flushed_at = Some(now);
         self.is_congested = self.open_copies(now) >= limits.open;
@@ -98,7 +117,7 @@ impl Replicas {
             self.flush_at = Some(now + TICK);
             return None;
         }
-        let mut outgoing = Outgoing::new();
+        let mut due = Due::new();
         for key in self
             .sweep
             .take(limits.keys, |from| self.changed.range(from..))
@@ -107,38 +126,41 @@ impl Replicas {
                 self.changed.remove(&key);
                 continue;
             };
+            if keeper.is_none() {
+                self.changed.remove(&key);
+                due.push((key, None, copy.clone()));
+                continue;
+            }
             let is_in_flight = self.sent.get(&key).is_some_and(|(version, at)| {
                 *version == copy.version && now < *at + CONFIRM_TIMEOUT
             });
             if !is_in_flight {
                 self.sent.insert(key, (copy.version, now));
-                outgoing
-                    .entry(keeper.clone())
-                    .or_default()
-                    .push((key, copy.clone()));
+                due.push((key, keeper.cloned(), copy.clone()));
             }
         }
-        Some(outgoing)
+        Some(due)
     }
 
-    /// Sends the states, and plans the next round. With a placer, the next member in rank gets second copies.
+    /// Sends the states, and plans the next round. With a placer, further members get the copies of saved states.
     pub(super) fn send(
         &mut self,
         now: Instant,
-        mut outgoing: Outgoing,
+        due: Due,
         me: &NodeName,
         placer: Option<&Placer>,
         queue: &mut SendQueue,
     ) {
-        if let Some(placer) = placer {
-            for (keeper, copies) in outgoing.clone() {
-                for (key, copy) in copies {
-                    let mut ranked = placer.first_ranked(key, 3).into_iter();
-                    if let Some(second) = ranked.find(|name| name != me && *name != keeper) {
-                        outgoing.entry(second).or_default().push((key, copy));
-                    }
-                }
+        let mut outgoing = BTreeMap::<NodeName, Vec<_>>::new();
+        for (key, keeper, copy) in due {
+            let mut add = |to| outgoing.entry(to).or_default().push((key, copy.clone()));
+            if let Some(placer) = placer {
+                let mut ranked = placer.first_ranked(key, 1 + SAVED_COPIES).into_iter();
+                let second = ranked.find(|name| name != me && Some(name) != keeper.as_ref());
+                second.into_iter().for_each(&mut add);
+                self.joining.iter().cloned().for_each(&mut add);
             }
+            keeper.into_iter().for_each(add);
         }
         for (to, copies) in outgoing {
             self.send_batches(now, &to, copies, queue);
@@ -181,6 +203,11 @@ impl Replicas {
             }
             let batch = self.next_batch;
             self.next_batch += 1;
+            queue.message(to, Message::Replicate { batch, copies });
+            // A joining member may not have the group yet. Its silence must not delay the copies for the successors.
+            if self.joining.contains(to) {
+                continue;
+            }
             if self.batches.len() >= BATCHES_MAX {
                 self.batches.pop_first();
             }
@@ -192,7 +219,6 @@ impl Replicas {
                     versions,
                 },
             );
-            queue.message(to, Message::Replicate { batch, copies });
         }
     }
 
@@ -230,16 +256,16 @@ impl Replicas {
     }
 }
 
-/// Returns the state of a key on which this node acts, with the member that keeps its copy.
+/// Returns the state of a key on which this node acts, with the member that keeps its copy, if there is one.
 fn copy_to_send<'a>(
     me: &NodeName,
     entries: &'a Entries,
     key: Key,
-) -> Option<(&'a NodeName, &'a StateCopy)> {
+) -> Option<(Option<&'a NodeName>, &'a StateCopy)> {
     let entry = entries.get(&key).filter(|entry| entry.acts())?;
     let held = entry
         .copy
         .as_ref()
         .filter(|held| held.copy.state.is_some())?;
-    Some((entry.seats.keeper(me)?, &held.copy))
+    Some((entry.seats.keeper(me), &held.copy))
 }

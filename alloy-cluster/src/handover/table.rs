@@ -14,7 +14,7 @@ use super::send_queue::SendQueue;
 use super::steps::StepLimits;
 use super::types::{Event, HandoverOptions, HandoverStats, Origin, STATE_BYTES_MAX, Version};
 use super::wire::{Answer, AnswerKind, StateCopy};
-use crate::membership::NodeName;
+use crate::membership::{NodeName, View};
 use crate::sharding::Key;
 
 /// The number of events for which the queue keeps memory when it is empty.
@@ -406,7 +406,8 @@ impl Table {
         {
             entry.write(&self.me, state);
             // A key that gets a successor is copied anyway.
-            if entry.seats.keeper(&self.me).is_some() {
+            let goes_to_joining = self.unsaved.is_some() && self.replicas.has_joining();
+            if entry.seats.keeper(&self.me).is_some() || goes_to_joining {
                 self.replicas.mark_changed(now, key);
             }
             self.note_unsaved(key);
@@ -508,7 +509,13 @@ impl Table {
 
     /// Sends states again after a change of the view. Second copies may belong to other members now, and a keeper that
     /// restarted has lost its copies.
-    pub(super) fn renew_copies(&mut self, now: Instant, restarted: &BTreeSet<NodeName>) {
+    pub(super) fn renew_copies(
+        &mut self,
+        now: Instant,
+        view: &View,
+        restarted: &BTreeSet<NodeName>,
+    ) {
+        self.replicas.follow_view(view, &self.me);
         if self.unsaved.is_none() && restarted.is_empty() {
             return;
         }

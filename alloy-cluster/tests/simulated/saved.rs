@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use alloy_cluster::testing::{Network, NetworkOptions};
-use alloy_cluster::{Activity, Hint, Key, Member, Node, Version, View};
+use alloy_cluster::{Activity, Hint, Key, Member, Node, Phase, Version, View};
 use bytes::Bytes;
 
 const KEYS: Key = 30;
@@ -358,4 +358,61 @@ fn a_state_survives_when_its_owner_and_its_successor_fail_together() {
         network.run_for(seconds(15), |_| {});
         check_continued(&network, since, &counts);
     }
+}
+
+/// Starts a node that stays joining, as while it waits for its discovery.
+fn start_joining(network: &mut Network, name: &str) {
+    start(network, name, &Disk::default());
+    network.set_phase(name, Phase::Joining);
+}
+
+fn states_of(network: &Network, name: &str) -> usize {
+    let states = (0..KEYS).filter_map(|key| network.handover(name).state(key));
+    states.count()
+}
+
+#[test]
+fn a_joining_member_continues_at_the_states_of_the_last_active_ones() {
+    for (seed, active) in [(0, 1), (1, 1), (2, 2), (3, 2)] {
+        let mut network = cluster(NetworkOptions::healthy(seed));
+        NAMES[active..].iter().for_each(|name| network.leave(name));
+        start_joining(&mut network, "new");
+        network.run_for(seconds(10), |_| {});
+        // A copy is at most 250 ms and one message old, and the count grows every 50 ms.
+        let counts = (0..KEYS)
+            .map(|key| (key, network.newest(key) - 8))
+            .collect();
+        let since = network.started().len();
+        NAMES[..active].iter().for_each(|name| network.leave(name));
+        network.run_for(seconds(2), |_| {});
+        network.set_phase("new", Phase::Active);
+        network.run_for(seconds(2), |_| {});
+        check_continued(&network, since, &counts);
+    }
+}
+
+#[test]
+fn joining_members_get_only_the_copies_for_which_active_ones_are_lacking() {
+    let joining = ["new-0", "new-1", "new-2"];
+    let mut network = cluster(NetworkOptions::healthy(1));
+    for name in joining {
+        start_joining(&mut network, name);
+    }
+    for (holders, name) in NAMES.into_iter().enumerate() {
+        network.run_for(seconds(5), |_| {});
+        let states = joining.map(|name| states_of(&network, name));
+        assert_eq!(states.iter().sum::<usize>(), holders * KEYS as usize);
+        network.leave(name);
+    }
+}
+
+#[test]
+fn a_joining_member_gets_no_states_that_nobody_saves() {
+    let mut network = Network::new(NetworkOptions::healthy(1), KEYS);
+    network.start("node-0");
+    network.start("new");
+    network.set_phase("new", Phase::Joining);
+    network.run_for(seconds(10), |_| {});
+    assert_eq!(states_of(&network, "node-0"), KEYS as usize);
+    assert_eq!(states_of(&network, "new"), 0);
 }
