@@ -241,7 +241,7 @@ def of_lines(evidence: Evidence) -> Iterator[Difference]:
         yield Difference(
             Harm.LINE_REREAD if file in reread else Harm.LINE_DOUBLED, subject, steps, file
         )
-        has_three_owners = len({step.member for step in steps}) == len(steps) == 3
+        has_three_owners = len({evidence.process_of(step) for step in steps}) == len(steps) == 3
         for _ in steps[2:]:
             harm = Harm.LINE_REREAD_AGAIN if has_three_owners else Harm.LINE_DOUBLED
             yield Difference(harm, subject, steps, file)

@@ -165,6 +165,11 @@ class Evidence:
     def of(self, *kinds: str) -> list[Event]:
         return [event for event in self.events if event.kind in kinds]
 
+    def process_of(self, step: Arrival) -> tuple[str, int]:
+        """Returns the member of a step, and the number of its starts before that step."""
+        starts = [one for one in self.of("starting") if step.member in one.members]
+        return step.member, sum(start.begin <= step.at for start in starts)
+
 
 def clock(at: float) -> str:
     """Returns a time as the agents' logs have it."""

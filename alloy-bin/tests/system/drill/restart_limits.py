@@ -45,6 +45,7 @@ def restart_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         yield from decisions_of_stopped_members(hit, timeline)
         yield from positions_of_member_that_was_cut_off(hit, timeline)
     if hit.kind == "stopped":
+        yield from lines_behind_full_disk(hit, timeline)
         yield from last_lines_behind_full_disk(hit, timeline)
         yield from backlog_of_last_starter(hit, timeline)
         yield from unreported_backlog(hit, timeline)
@@ -203,13 +204,15 @@ def positions_of_member_that_was_cut_off(hit: Hit, timeline: Timeline) -> Iterat
 
 
 def lines_behind_full_disk(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
-    """A member is killed while its disk is full and no other member runs, so nobody has saved its last positions."""
+    """A member ends while its disk is full and it reaches no other member, so nobody has saved its last positions."""
     disks = own(hit, timeline.during(hit.begin, hit.begin, "full disk"))
     for disk, alone in itertools.product(disks, timeline.times_alone(*hit.members)):
-        if alone.covers(hit.begin, after_s=FLIGHT_S) and not timeline.present(hit.begin):
+        if alone.covers(hit.begin, after_s=FLIGHT_S):
             first, last = max(disk.begin, alone.begin) - FLIGHT_S, hit.begin + FLIGHT_S
             cause, lines = hit.cause(table.NO_POSITION), items_in(last - first, LINE_S)
-            yield grant(cause, Harm.LINE_REREAD, lines, first, last, members=hit.members)
+            # The other side of a split has stored the second copy, so this is the third.
+            harm = Harm.LINE_REREAD_AGAIN if timeline.present(hit.begin) else Harm.LINE_REREAD
+            yield grant(cause, harm, lines, first, last, members=hit.members)
 
 
 def last_lines_behind_full_disk(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
