@@ -316,6 +316,7 @@ fn of_fault(hit: &Hit, run: &Run) -> Vec<Budget> {
             Harm::Reread,
             due(hit.keys.clone(), at - LAST_MS..=end + LAST_MS),
         )),
+        Kind::LateMessages => budgets.extend(of_slow_moves(hit, run)),
         // The records that find the disk full are written when it has room again.
         Kind::FullDisk => {
             let lives = run.history.items.values();
@@ -332,6 +333,24 @@ fn of_fault(hit: &Hit, run: &Run) -> Vec<Budget> {
             ));
         }
         _ => {}
+    }
+    budgets
+}
+
+/// A late member and one with a slow disk give up their work while messages are late. A target can then change its owner twice
+/// before it runs again, which takes longer than an interval.
+fn of_slow_moves(messages: &Hit, run: &Run) -> Vec<Budget> {
+    let hits_of = |kind| run.hits.iter().filter(move |hit| hit.fault.kind == kind);
+    let cause = messages.cause("Smaller cases: a target moves twice while messages are late");
+    let mut budgets = Vec::new();
+    for late in hits_of(Kind::SlowSender).chain(hits_of(Kind::NoEndpoint)) {
+        for slow in hits_of(Kind::SlowDisk).filter(|slow| slow.hosts != late.hosts) {
+            let times = late.fault.at.max(slow.fault.at)..=late.last_effect().min(slow.fault.end());
+            for &key in late.keys.range(..TARGETS) {
+                budgets
+                    .push(Budget::new(cause, Harm::Missed, due([key], times.clone())).at_most(1));
+            }
+        }
     }
     budgets
 }

@@ -2,14 +2,17 @@
 
 use std::collections::BTreeSet;
 
+use alloy_cluster::Key;
+
 use super::SUITE;
 use super::freshness::REPORT_MS;
+use super::history::Item;
 use super::listed::Listed;
 use super::run::{Run, SYNC_MS};
 use super::schedule::Kind;
 
 /// The seed of a listed schedule, and the kind of fault that its limit rests on.
-const LIMITS: [(u64, Kind); 9] = [
+const LIMITS: [(u64, Kind); 10] = [
     (910_233, Kind::Split),
     (913_314, Kind::CutOff),
     (915_175, Kind::NoEndpoint),
@@ -18,6 +21,7 @@ const LIMITS: [(u64, Kind); 9] = [
     (1_210_525, Kind::CutOff),
     (1_410_311, Kind::SlowDisk),
     (1_600_913, Kind::KillAll),
+    (2_720_886, Kind::LateMessages),
     (2_721_017, Kind::LostDisk),
 ];
 
@@ -144,4 +148,26 @@ fn only_the_unsynced_records_of_a_slow_disk_may_count_as_lost_after_their_delive
         .hits
         .retain(|hit| hit.fault.kind != Kind::SlowDisk)));
     assert!(is_found(|run| run.history.reported_lost += 20));
+}
+
+#[test]
+fn two_moves_beside_late_messages_excuse_one_slot_of_a_target_of_the_late_member() {
+    let run = run_of(2_720_886);
+    let is_found = |change: fn(&mut Run)| {
+        let mut run = run.clone();
+        change(&mut run);
+        let violations = SUITE.check(&run).violations;
+        violations.iter().any(|one| one.starts_with("Missed"))
+    };
+    fn miss(run: &mut Run, key: Key, number: u64) {
+        run.history.items.remove(&Item { key, number }).unwrap();
+    }
+    assert!(!is_found(|_| ()));
+    // Only one member gives up its work.
+    assert!(is_found(|run| run
+        .hits
+        .retain(|hit| hit.fault.kind != Kind::SlowDisk)));
+    // These are a second slot of the target, and a slot of a healthy member's target.
+    assert!(is_found(|run| miss(run, 16, 30)));
+    assert!(is_found(|run| miss(run, 2, 30)));
 }
