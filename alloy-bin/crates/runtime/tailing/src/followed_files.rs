@@ -553,7 +553,7 @@ impl Driver {
     /// Reads what was written since the last check. The files may be deleted with the agent's pod.
     async fn read_last_lines(&mut self, turns: &impl Turns) {
         let now = Instant::now();
-        self.pool.look_at_all(now);
+        self.pool.begin_last_read(now);
         while !self.pool.is_caught_up(now) {
             if let Some(report) = self.pool.work().await {
                 self.handle_report(report, turns);

@@ -63,6 +63,9 @@ pub(crate) const READERS_MAX: usize = 64;
 /// The maximum time for reading the rest of a file that is no longer a target.
 const FINISH_MAX: Duration = Duration::from_secs(30);
 
+/// The longest rest of a file for which the last read of a stop goes on. Its second would not reach the end of a longer one.
+pub(crate) const LAST_READ_BYTES_MAX: u64 = 256 << 20;
+
 /// The interval at which a watched file is still checked, because the kernel does not report all changes.
 pub(crate) const WATCHED_POLL: Duration = Duration::from_secs(30);
 
@@ -153,6 +156,8 @@ pub struct Pool {
     stayed: BTreeMap<u64, Instant>,
     /// The last check of the files that were given up, and the time at which it began.
     check: Option<(JoinHandle<()>, Instant)>,
+    /// True from the beginning of a stop's last read.
+    is_last_read: bool,
 }
 
 /// There may be tens of thousands of quiet files, so a file has few bytes of its own.
@@ -215,6 +220,7 @@ impl Pool {
             stopped: VecDeque::new(),
             stayed: BTreeMap::new(),
             check: None,
+            is_last_read: false,
         }
     }
 
@@ -432,6 +438,7 @@ impl Pool {
             return;
         };
         let now = Instant::now();
+        let goes_on = !self.is_last_read || tail.unread_bytes() <= LAST_READ_BYTES_MAX;
         (file.tail, file.stop) = (Some(tail), None);
         let leaving = self.next_leaving(key, &outcome, was_finishing, whereabouts);
         let Some(file) = self.files.get_mut(&key) else {
@@ -457,7 +464,9 @@ impl Pool {
             }
             ReadResult::More => {
                 file.error.clear();
-                self.make_ready(key);
+                if goes_on {
+                    self.make_ready(key);
+                }
             }
             ReadResult::Failed(error) => self.handle_error(key, &error),
         }

@@ -272,6 +272,16 @@ impl Tail {
         is_read_up && !self.is_waiting() && !has_lingering
     }
 
+    /// Returns the number of bytes that the open file had after the position when it was last checked.
+    pub(super) fn unread_bytes(&self) -> u64 {
+        let unread = |open: &Open| {
+            open.compared?
+                .size
+                .checked_sub(open.follower.position().offset)
+        };
+        self.state.open().and_then(unread).unwrap_or(0)
+    }
+
     /// Returns true if lines are put off or wait for their end, or if files wait to be read.
     fn is_waiting(&self) -> bool {
         self.state

@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
 use super::*;
+use crate::pool::LAST_READ_BYTES_MAX;
 use crate::{Encoding, Limits};
 use alloy_component::Target;
 use alloy_component::{ConsumeError, Consumer, Removal};
@@ -406,6 +407,35 @@ async fn a_stop_reads_the_last_lines_but_does_not_wait_long_for_room() {
     world.receiver.wait_for(4).await;
     fourth.stop().await;
     world.assert_lines(1..=4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_reads_a_backlog_only_if_its_end_is_within_reach() {
+    // A reader takes five turns for these lines.
+    let count = 20 << 10;
+    let lines: String = (0..count)
+        .map(|number| format!("{number:01023}\n"))
+        .collect();
+    for (file_bytes, is_read) in [
+        (LAST_READ_BYTES_MAX, true),
+        (2 * LAST_READ_BYTES_MAX, false),
+    ] {
+        let world = World::new(&["app.log"]);
+        world.append("app.log", "");
+        let first = world.run();
+        pass(1).await;
+        world.append("app.log", &lines);
+        let file = fs::File::options().write(true).open(world.path("app.log"));
+        file.unwrap().set_len(file_bytes).unwrap();
+        first.stop().await;
+        let taken = || world.receiver.taken.lock().unwrap().len();
+        assert_eq!(taken() == count, is_read, "{} lines", taken());
+
+        let second = world.run();
+        world.receiver.wait_for(count).await;
+        second.stop().await;
+        assert_eq!(taken(), count);
+    }
 }
 
 #[tokio::test(start_paused = true)]

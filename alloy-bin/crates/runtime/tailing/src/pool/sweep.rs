@@ -33,8 +33,9 @@ impl Pool {
         Some(self.sweep_at.max(due))
     }
 
-    /// Makes all files due, except those that wait for the initial delay.
-    pub(crate) fn look_at_all(&mut self, now: Instant) {
+    /// Makes all files due for the last time, except those that wait for the initial delay.
+    pub(crate) fn begin_last_read(&mut self, now: Instant) {
+        self.is_last_read = true;
         let is_delayed = !self.shared.options.initial_delay.is_zero();
         let keys = self.files.iter().filter_map(|(key, file)| {
             (!is_delayed || file.tail.as_ref()?.position().is_some()).then_some(*key)
@@ -45,7 +46,7 @@ impl Pool {
         self.sweep_at = now;
     }
 
-    /// Returns true if all files that were due at that time are read to their ends.
+    /// Returns true if all files that were due at that time are read to their ends, or are too far from them.
     pub(crate) fn is_caught_up(&self, due_at: Instant) -> bool {
         let is_idle = self.sweep.is_none() && self.ready.is_empty() && self.readers.is_empty();
         is_idle && self.due.first().is_none_or(|(due, _)| *due > due_at)
