@@ -3,6 +3,7 @@
 use alloy_bin::testing::Behaviour;
 use alloy_bin::testing::process::Process;
 use alloy_bin::testing::wait::until_async;
+use rustix::process::{Pid, Signal, kill_process};
 
 use crate::two_scrapers::{Setting, TARGETS, doing};
 
@@ -14,7 +15,7 @@ async fn only_the_series_that_the_new_page_lacks_end_whichever_member_scrapes_it
     let (setting, old, new) = start().await;
     replace(&setting, "old");
     replace(&setting, "new");
-    check_markers(&setting, [&old, &new]).await;
+    check_markers(&setting, &[&old, &new]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -26,7 +27,7 @@ async fn they_also_end_if_the_members_see_the_replacement_one_after_the_other() 
     })
     .await;
     replace(&setting, "new");
-    check_markers(&setting, [&old, &new]).await;
+    check_markers(&setting, &[&old, &new]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -43,7 +44,50 @@ async fn they_also_end_if_their_markers_wait_when_the_replacement_comes() {
     })
     .await;
     replace(&setting, "new");
-    check_markers(&setting, [&old, &new]).await;
+    check_markers(&setting, &[&old, &new]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn they_end_only_once_if_their_owner_stalls_just_after_it_has_seen_the_replacement() {
+    let (setting, old, new) = start().await;
+    replace(&setting, "old");
+    until_async("one member has replacements", [&old, &new], || {
+        doing(&old, &["acting"])
+            .iter()
+            .any(|name| name.contains("version"))
+    })
+    .await;
+    let pid = Pid::from_raw(old.id().cast_signed()).expect("a running process");
+    kill_process(pid, Signal::STOP).expect("a child");
+    until_async("the other member has all targets", [&new], || {
+        doing(&new, &["acting"]).len() == TARGETS
+    })
+    .await;
+    setting.wait_for_scrapes(0..TARGETS, &[&new]).await;
+    replace(&setting, "new");
+    check_markers(&setting, &[&new]).await;
+    kill_process(pid, Signal::CONT).expect("a child");
+    // The series would take two seconds to arrive.
+    setting.wait_for_scrapes(0..TARGETS, &[&old, &new]).await;
+    check_markers(&setting, &[&old, &new]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn they_end_again_if_they_have_come_back_before_a_second_replacement() {
+    let (setting, old, new) = start().await;
+    for _ in 0..2 {
+        ["old", "new"]
+            .into_iter()
+            .for_each(|member| setting.list(member, 0..TARGETS));
+        until_async("the old series go on", [&old, &new], || {
+            are_old_series(&setting, |markers| markers.ends_with(&[false; 3]))
+        })
+        .await;
+        ["old", "new"]
+            .into_iter()
+            .for_each(|member| replace(&setting, member));
+        wait_for_markers(&setting, &[&old, &new]).await;
+    }
 }
 
 async fn start() -> (Setting, Process, Process) {
@@ -65,13 +109,22 @@ fn replace(setting: &Setting, member: &str) {
     setting.list_targets(member, (0..TARGETS).map(replacement));
 }
 
-async fn check_markers(setting: &Setting, agents: [&Process; 2]) {
-    until_async("the old series have ended", agents, || {
-        let mut series = (0..CHANGED).flat_map(|index| page_series(setting, index, index));
-        series.all(|markers| markers.last() == Some(&true))
+/// Returns true if all series that only the replaced pages have pass the test.
+fn are_old_series(setting: &Setting, test: fn(&[bool]) -> bool) -> bool {
+    let mut series = (0..CHANGED).flat_map(|index| page_series(setting, index, index));
+    series.all(|markers| test(&markers))
+}
+
+async fn wait_for_markers(setting: &Setting, agents: &[&Process]) {
+    until_async("the old series have ended", agents.iter().copied(), || {
+        are_old_series(setting, |markers| markers.ends_with(&[true]))
     })
     .await;
-    setting.wait_for_scrapes(0..TARGETS, &agents).await;
+}
+
+async fn check_markers(setting: &Setting, agents: &[&Process]) {
+    wait_for_markers(setting, agents).await;
+    setting.wait_for_scrapes(0..TARGETS, agents).await;
     for index in 0..TARGETS {
         let markers = setting.markers(index).concat();
         let count = markers.iter().filter(|is_marker| **is_marker).count();

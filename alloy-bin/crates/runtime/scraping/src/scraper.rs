@@ -435,9 +435,9 @@ impl Scraper {
     }
 
     /// Notes the last series of the target that `key` replaces, in case another member owns `key`.
-    fn note_replaced(&self, key: u64, series: &[u8]) {
+    fn note_replaced(&self, key: u64, series: &[u8], ended_ms: i64) {
         if let Some(copies) = &self.copies {
-            copies.note_replaced(key, series);
+            copies.note_replaced(key, series, ended_ms);
         }
     }
 
@@ -504,7 +504,18 @@ impl Scraper {
             falls_back: fallback.is_some(),
             reducer,
         };
+        // If this member has some of these series, too, the first scrape ends them once.
+        self.add_replaced_series(key, &running);
         targets.insert(key, running);
+    }
+
+    /// Gives a run the series of the target that it replaces, if another member has sent them.
+    fn add_replaced_series(&self, key: u64, running: &RunningTarget) {
+        // A reducer needs its own state for the series.
+        let copies = self.copies.as_ref().filter(|_| running.reducer.is_none());
+        if let Some(series) = copies.and_then(|copies| copies.take_replaced(key)) {
+            running.run.add_series(series);
+        }
     }
 
     /// Applies the changes of targets and arguments to the running targets: those whose page, pace or receivers have
@@ -519,8 +530,6 @@ impl Scraper {
         successors.follow(self, &touched, targets).await;
         let falls_back = self.current().fallback.is_some();
         let reducer = self.current().reducer.clone();
-        // A reducer needs its own state for the series.
-        let copies = self.copies.as_ref().filter(|_| reducer.is_none());
         let mut changed = Vec::new();
         for key in touched.into_keys() {
             let Some(running) = targets.get(&key) else {
@@ -534,8 +543,8 @@ impl Scraper {
             let has_same_rules = way.is_as(&running.way) && is_same(&reducer, &running.reducer);
             if !has_same_page || !has_same_rules || falls_back != running.falls_back {
                 changed.push(key);
-            } else if let Some(series) = copies.and_then(|copies| copies.take_replaced(key)) {
-                running.run.add_series(series);
+            } else {
+                self.add_replaced_series(key, running);
             }
             consume_budget().await;
         }

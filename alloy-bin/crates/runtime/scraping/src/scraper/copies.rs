@@ -147,8 +147,8 @@ impl Copies {
     }
 
     /// Notes the last series of a target that stops here, because the one with `key` replaces it.
-    pub(super) fn note_replaced(&self, key: u64, series: &[u8]) {
-        self.replaced.note(key, series);
+    pub(super) fn note_replaced(&self, key: u64, series: &[u8], ended_ms: i64) {
+        self.replaced.note(key, series, ended_ms);
     }
 
     /// Removes and returns the series of the target that this one replaces, if another member has sent them.

@@ -117,8 +117,12 @@ impl Removals {
     }
 
     /// Drops the markers of series that go on, because targets with the same labels were added. These inherit the series.
-    /// Returns the series of those that have another key now.
-    pub(super) fn handle_added(&self, added: &[u64], current: &mut Current) -> Vec<(u64, Bytes)> {
+    /// Returns the series of those that have another key now, with the times of their ends.
+    pub(super) fn handle_added(
+        &self,
+        added: &[u64],
+        current: &mut Current,
+    ) -> Vec<(u64, Bytes, i64)> {
         let (mut waiting, mut replaced) = (self.waiting(), Vec::new());
         if waiting.is_empty() {
             return replaced;
@@ -128,7 +132,8 @@ impl Removals {
         for (old_key, removal) in waiting.extract_if(|_, removal| keys.contains_key(&removal.lane))
         {
             let page = removal.series.map(|series| (keys[&removal.lane], series));
-            replaced.extend(page.clone().filter(|(key, _)| *key != old_key));
+            let moved = page.clone().filter(|(key, _)| *key != old_key);
+            replaced.extend(moved.map(|(key, series)| (key, series, removal.end.at_ms)));
             current.inherited_pages.extend(page);
         }
         replaced

@@ -16,7 +16,7 @@ const KEEP_MIN: Duration = Duration::from_secs(10);
 /// The time and the series of the markers of one target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct End {
-    at_ms: i64,
+    pub(super) at_ms: i64,
     series: u64,
 }
 

@@ -56,7 +56,7 @@ impl Successors {
             };
             if let Some(ended) = running.run.ended().await {
                 if let Some(series) = scraper.copies.as_ref().and_then(|_| ended.plain_series()) {
-                    scraper.note_replaced(successor, &series);
+                    scraper.note_replaced(successor, &series, ended.ended_ms);
                 }
                 self.waiting.insert(successor, ended.for_successor());
             }

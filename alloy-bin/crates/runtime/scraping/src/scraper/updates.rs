@@ -123,8 +123,8 @@ impl Scraper {
             }
         }
         if let Some(removals) = &self.removals {
-            for (key, series) in removals.handle_added(&added, &mut current) {
-                self.note_replaced(key, &series);
+            for (key, series, ended_ms) in removals.handle_added(&added, &mut current) {
+                self.note_replaced(key, &series, ended_ms);
             }
         }
         // The URLs are noted under the lock, because a new target with one of them can start at once.

@@ -58,7 +58,7 @@ pub struct Ended {
     /// The last slot that is not due any more. The clock may have jumped over it.
     pub(super) passed_ms: Option<i64>,
     /// The time of the end, between that slot and the next.
-    pub(super) ended_ms: i64,
+    pub(crate) ended_ms: i64,
     /// True if the staleness markers have been sent.
     pub(crate) has_markers: bool,
     pub(super) scraper: TargetScraper,

@@ -6,7 +6,7 @@
 //! text:    length (4 bytes), content
 //! ```
 //!
-//! An entry without series withdraws the copies of its targets.
+//! An entry without series withdraws the copies of its targets. In the messages of `replaced.rs`, a time follows each key.
 
 use std::collections::HashMap;
 
@@ -25,8 +25,16 @@ pub(super) struct Entry {
 
 /// Returns the messages for the series of these keys. Targets that run the same program share an entry.
 pub(super) fn encode(sender: &str, copies: &HashMap<u64, Bytes>) -> Vec<Vec<u8>> {
+    encode_numbers(sender, copies.iter().map(|(key, series)| (*key, series)))
+}
+
+/// Does the same for any numbers. Those with the same series keep their order.
+pub(super) fn encode_numbers<'a>(
+    sender: &str,
+    numbers: impl Iterator<Item = (u64, &'a Bytes)>,
+) -> Vec<Vec<u8>> {
     let mut keys_of: HashMap<&[u8], Vec<u8>> = HashMap::new();
-    for (key, series) in copies {
+    for (key, series) in numbers {
         keys_of.entry(series).or_default().extend(key.to_le_bytes());
     }
     let mut messages: Vec<Vec<u8>> = Vec::new();
