@@ -59,6 +59,7 @@ class Checker:
         ]
         self.delays.sort(key=lambda pair: pair[0].begin)
         self.stalls = evidence.of("machine stalled")
+        self.refused_times = evidence.refused_times()
 
     def check(self, evidence: Evidence) -> list[Charge]:
         stored_times = evidence.stored_times()
@@ -109,7 +110,9 @@ class Checker:
             if answer.number in evidence.samples:
                 scrape = Arrival(answer.member, answer.at)
                 stored.append((evidence.samples[answer.number], at, delivered, scrape))
-            delivered = max(delivered, at)
+            # No later sample waits for one that Prometheus has refused.
+            refused = self.refused_times.get(answer.number, math.inf)
+            delivered = max(delivered, at if at < math.inf else refused)
         stored.sort(key=lambda sample: sample[:3])
         stored.append((math.inf, math.inf, delivered, Arrival("", math.inf)))
         for (newest, *_), (_, ended, older, scrape) in itertools.pairwise(stored):

@@ -162,6 +162,15 @@ class Evidence:
             if write.is_taken and sample.name == "answer" and sample.value is not None
         }
 
+    def refused_times(self) -> dict[int, float]:
+        """Returns when Prometheus last refused each answer, by its number."""
+        return {
+            int(sample.value): write.at
+            for write in self.writes
+            for sample in write.samples
+            if not write.is_taken and sample.name == "answer" and sample.value is not None
+        }
+
     def of(self, *kinds: str) -> list[Event]:
         return [event for event in self.events if event.kind in kinds]
 
