@@ -9,7 +9,10 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// jemalloc's settings: two arenas instead of four for each core, threads that keep few freed buffers and none above 32 KiB,
 /// no padding of large buffers, and memory that is given back after five seconds, or at once from 1 MiB on. Each request needs
-/// several buffers of 8 to 32 KiB; without the threads' caches for them, small pages take 8 % more CPU time.
+/// several buffers of 8 to 32 KiB; without the threads' caches for them, small pages take 4 to 8 % more CPU time.
+///
+/// A thread trims its cache after each 2 KiB that it allocates, at most every 10 ms. The threads of pools allocate little, so with
+/// the default of 64 KiB they would keep the buffers of a burst: a third of the memory of a small member.
 ///
 /// [`keep_small`] stands in for a thread of jemalloc's own, because with one, buffers above 8 MiB are kept for that
 /// time, too: a page at the limit of its size then costs 660 MiB instead of less than 600. `_RJEM_MALLOC_CONF` in the
@@ -19,8 +22,8 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 #[allow(unsafe_code)]
 #[unsafe(export_name = "_rjem_malloc_conf")]
 #[used]
-static SETTINGS: &[u8; 188] = b"narenas:2,\
-    tcache_max:32768,tcache_nslots_large:4,tcache_nslots_small_min:4,tcache_nslots_small_max:40,\
+static SETTINGS: &[u8; 192] = b"narenas:2,\
+    tcache_max:32768,tcache_ncached_max:1-256:40|257-1024:16|1025-32768:4,tcache_gc_incr_bytes:2048,\
     cache_oblivious:false,dirty_decay_ms:5000,muzzy_decay_ms:0,oversize_threshold:1048576\0";
 
 /// The interval at which freed memory is looked for.

@@ -253,14 +253,17 @@ fn the_allocator_has_its_settings_however_the_program_was_built() {
             .output()
             .expect("it starts"),
     );
-    assert!(
-        err.contains("global variable malloc_conf): \"narenas:2,"),
-        "{err}"
-    );
-    assert!(
-        err.contains("Set conf value: oversize_threshold:1048576") && !err.contains("Invalid"),
-        "{err}"
-    );
+    let (_, rest) = err.split_once("global variable malloc_conf): \"").unwrap();
+    let (settings, _) = rest.split_once('"').unwrap();
+    assert!(settings.starts_with("narenas:2,"), "{err}");
+    // It ignores the settings of its earlier versions without a message.
+    for setting in settings.split(',') {
+        assert!(
+            err.contains(&format!("Set conf value: {setting}\n")),
+            "{setting}: {err}"
+        );
+    }
+    assert!(!err.contains("Invalid"), "{err}");
 }
 
 #[test]
