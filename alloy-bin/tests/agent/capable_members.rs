@@ -115,6 +115,51 @@ async fn a_member_waits_for_every_kind_of_discovery() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_member_waits_for_the_discovery_of_every_kind_of_shared_target_and_of_no_other() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let file = folder.path().join("targets.json");
+    std::fs::write(&file, "broken").expect("a writable folder");
+    let mut addresses = free_addresses(11).expect("free ports").into_iter();
+    let api = addresses.next().expect("a port");
+    let client = format!("client {{\napi_server = \"http://{api}\"\n}}");
+    let targets = "targets = discovery.file.a.targets";
+    let mut members = Vec::new();
+    for (name, arguments) in [
+        ("prometheus.scrape", targets.to_owned()),
+        ("pyroscope.scrape", targets.to_owned()),
+        ("loki.source.file", targets.to_owned()),
+        ("loki.source.kubernetes", format!("{targets}\n{client}")),
+        ("loki.source.podlogs", client),
+    ] {
+        for is_shared in [true, false] {
+            let config = folder.path().join(format!("{name}-{is_shared}.alloy"));
+            let text = format!(
+                "discovery.file \"a\" {{\nfiles = [{file:?}]\n}}
+                {name} \"a\" {{\n{arguments}\nforward_to = []\nclustering {{\nenabled = {is_shared}\n}}\n}}"
+            );
+            std::fs::write(&config, text).expect("a writable folder");
+            let address = addresses.next().expect("a port for each");
+            let mut start = crate::no_clouds::start_without_clouds(&Flags {
+                config,
+                folder: folder.path().to_owned(),
+                name: &format!("{name}-{is_shared}"),
+                address,
+                join: &[address],
+            });
+            // With these two, the member first looks for its discoveries before the task of any component has run.
+            start.arguments.insert(0, "TOKIO_WORKER_THREADS=1".into());
+            start.arguments.push("--config.staged-rollout".into());
+            members.push((name, is_shared, Process::start(start).expect("it starts")));
+        }
+    }
+    for (name, is_shared, member) in &members {
+        let waits = || problem(member, "Waiting for discovery").is_some();
+        until_async("it decides", [member], || waits() || member.is_ready()).await;
+        assert_eq!(waits(), *is_shared, "{name}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_member_is_ready_when_the_answer_has_reached_its_clustered_components() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let targets = Targets::start(1, 1).await.expect("a port");

@@ -5,9 +5,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::live::Given;
 use super::node::{Node, Role};
 use alloy_component::{Changes, Health};
-use alloy_ownership::Ownership;
+use alloy_config::{Body, Decode, decode_block};
+use alloy_ownership::{Ownership, Sharing};
 
 /// The interval of the reports while a discovery has not answered. An empty answer changes no exports, so it does not
 /// wake the graph.
@@ -48,10 +50,12 @@ pub(super) fn report(nodes: &[Node], changes: &Changes, ownership: &Ownership) -
     }
     let mut is_needed = vec![false; nodes.len()];
     let mut awaited = Vec::new();
+    let is_joining = ownership.is_joining();
     for (index, node) in nodes.iter().enumerate().rev() {
         // The components in a `foreach` exist only after its discovery has answered, and may be clustered.
         if !(is_needed[index]
             || clustered.contains(&node.id)
+            || is_joining && has_clustering(node)
             || matches!(node.role, Role::Shape | Role::Keys))
         {
             continue;
@@ -68,6 +72,32 @@ pub(super) fn report(nodes: &[Node], changes: &Changes, ownership: &Ownership) -
     match ownership.report_discovery(awaited) {
         true => Some(CHECK_INTERVAL),
         false => is_any_outdated.then_some(OUTDATED_INTERVAL),
+    }
+}
+
+/// Returns true if a component has enabled its block `clustering`. Some components tell the cluster of that only from their
+/// task, which may not have run yet.
+fn has_clustering(node: &Node) -> bool {
+    let Role::Component(live) = &node.role else {
+        return false;
+    };
+    let Given { block, scope, .. } = live.given();
+    decode_block(&block, &scope).is_ok_and(|Clustering(sharing)| sharing == Sharing::Clustered)
+}
+
+/// The block `clustering` of any component.
+struct Clustering(Sharing);
+
+impl Decode for Clustering {
+    fn decode(body: &mut Body<'_>) -> Self {
+        body.skip_rest();
+        let sharing = body.has_block("clustering").then(|| {
+            body.block_or_empty("clustering", |block| {
+                block.skip_rest();
+                Sharing::decode(block)
+            })
+        });
+        Clustering(sharing.unwrap_or_default())
     }
 }
 
