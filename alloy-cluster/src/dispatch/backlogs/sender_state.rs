@@ -150,6 +150,15 @@ impl SenderState {
         Some(longest)
     }
 
+    /// Returns the longest time that a log covers whose copy no other member has adopted.
+    pub(super) fn unadopted_span_ms(&self, outcomes: &EndedCopies) -> u64 {
+        let unadopted = self.logs.iter().filter(|log| {
+            let outcome = log.copy.as_ref().and_then(|(id, _)| outcomes.find(*id));
+            !matches!(outcome, Some(CopyOutcome::Adopted { .. }))
+        });
+        unadopted.map(|log| log.span_ms).max().unwrap_or(0)
+    }
+
     /// Returns the number of records that no other member has adopted. Those of a superseded process count only if the
     /// holder of their copy is gone.
     pub(super) fn records_left(

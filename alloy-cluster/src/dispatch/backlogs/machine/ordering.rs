@@ -27,8 +27,7 @@ impl Backlogs {
             return false;
         }
         // A member that can read the records applies the mark itself, and reports those that are still useful.
-        let mark_ms = self.marks.find(key).map(|mark| mark.stamp_ms);
-        mark_ms < other.backlog.oldest_of(key) || self.is_within_reach(other)
+        !self.is_overtaken(other, key) || self.is_within_reach(other)
     }
 
     /// Returns the keys of the member's backlog whose newer records have to wait, each with the time of its oldest record.
@@ -86,6 +85,18 @@ impl Backlogs {
         })
     }
 
+    /// Returns true if the key's mark has passed all records that the member has reported. A mark within their time can
+    /// come from an old copy of their beginning, and then the endpoint still takes the rest.
+    fn is_overtaken(&self, other: &Other, key: Key) -> bool {
+        let (Some(mark), Some(oldest_ms)) = (self.marks.find(key), other.backlog.oldest_of(key))
+        else {
+            return false;
+        };
+        let sender_state = other.sender_state.as_ref();
+        let span_ms = sender_state.map_or(0, |state| state.unadopted_span_ms(&self.outcomes));
+        mark.stamp_ms >= oldest_ms.saturating_add(span_ms)
+    }
+
     /// Returns true if the member is in the view, or a member that holds or has adopted a copy of its records.
     fn is_within_reach(&self, other: &Other) -> bool {
         let mut copies = other
@@ -132,6 +143,51 @@ mod tests {
         }
     }
 
+    /// Returns the sender state of a member whose records cover 10 s, and have the copy 1 on `holder`.
+    fn with_copy(now: Instant) -> SenderState {
+        let log = LogSpan {
+            copy: Some((1, "holder".into())),
+            records: 5,
+            end: 5,
+            span_ms: 10_000,
+            uncopied_ms: 1000,
+        };
+        SenderState {
+            stamp_ms: 0,
+            read_at: now,
+            is_able: true,
+            has_given_up: false,
+            is_only_probing: false,
+            successes: 0,
+            is_superseded: false,
+            logs: vec![log],
+            pace: None,
+        }
+    }
+
+    #[test]
+    fn a_mark_ends_the_wait_only_when_it_has_passed_the_whole_backlog() {
+        let now = Instant::now();
+        let may_send = |mark_ms, outcome: Option<CopyOutcome>| {
+            let mut backlogs = ready(now);
+            backlogs.keep_absent(now, gone(), Some(with_copy(now)));
+            if let Some(outcome) = outcome {
+                backlogs.publish(now, 1, outcome);
+            }
+            backlogs.marks.raise(7, mark_ms, 0);
+            backlogs.may_send(7, 20_000)
+        };
+        for outcome in [None, Some(CopyOutcome::Cancelled)] {
+            assert!(!may_send(100, outcome));
+            assert!(!may_send(10_099, outcome));
+            assert!(may_send(10_100, outcome));
+        }
+        // The holder has reported the records of this copy as its own, and is awaited for them.
+        let adopted = Some(CopyOutcome::Adopted { end: 4 });
+        assert!(!may_send(99, adopted));
+        assert!(may_send(100, adopted));
+    }
+
     #[test]
     fn a_restart_keeps_the_waits_but_brings_back_none_that_a_mark_has_ended() {
         let now = Instant::now();
@@ -165,24 +221,7 @@ mod tests {
     #[test]
     fn an_earlier_process_is_listed_only_while_records_wait_for_its_absent_holder() {
         let now = Instant::now();
-        let log = LogSpan {
-            copy: Some((1, "holder".into())),
-            records: 5,
-            end: 5,
-            span_ms: 10_000,
-            uncopied_ms: 0,
-        };
-        let sender_state = SenderState {
-            stamp_ms: 0,
-            read_at: now,
-            is_able: true,
-            has_given_up: false,
-            is_only_probing: false,
-            successes: 0,
-            is_superseded: false,
-            logs: vec![log],
-            pace: None,
-        };
+        let sender_state = with_copy(now);
         let listed = |members: &[&str], seconds: u64| {
             let address = ([10, 0, 0, 1], 1).into();
             let member = |name: &&str| Member::new(Node::new(*name, address));
