@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::lookups::Target;
+use super::lookups::Member;
 use super::saved_states::Record;
 use crate::intents::State;
 use alloy_formats::telemetry::Labels;
@@ -38,8 +38,9 @@ pub(super) fn choose(
     key: u64,
     given: Option<&Bytes>,
     mut records: Vec<Record>,
-    targets: &BTreeMap<u64, Target>,
+    member: &Member<'_>,
 ) -> Option<Bytes> {
+    let targets = member.targets;
     records.sort_by_key(|record| std::cmp::Reverse(record.version));
     let mut states = Vec::new();
     if let Some(given) = given {
@@ -62,7 +63,7 @@ pub(super) fn choose(
         }
         let is_furthest = best
             .get(&key)
-            .is_none_or(|known| state.is_further_than(&known.state));
+            .is_none_or(|known| state.is_further_than(&known.state, member.saved.is_ahead));
         if is_furthest {
             best.insert(key, Candidate { key, bytes, state });
         }
@@ -73,10 +74,7 @@ pub(super) fn choose(
         .filter(|other| other.key != key && !targets.contains_key(&other.key));
     let chosen = match best.get(&key) {
         // The file had these labels before, and may have been read under others since then.
-        Some(own) => former
-            .filter(|other| other.continues(own))
-            .max_by_key(|other| other.recency())
-            .unwrap_or(own),
+        Some(own) => own.last_successor(former),
         None => {
             let labels = targets.get(&key).and_then(|target| target.labels.as_ref());
             former.max_by_key(|candidate| Preference {
@@ -90,6 +88,22 @@ pub(super) fn choose(
 }
 
 impl Candidate {
+    /// Returns the newest of the states that have taken the place of this one in turn, or this one. A state names only the
+    /// last of its former keys, so the search can take several steps.
+    fn last_successor<'a>(
+        &'a self,
+        others: impl Iterator<Item = &'a Candidate> + Clone,
+    ) -> &'a Candidate {
+        let mut last = self;
+        loop {
+            let successors = others.clone().filter(|other| other.continues(last));
+            match successors.max_by_key(|other| other.recency()) {
+                Some(next) => last = next,
+                None => return last,
+            }
+        }
+    }
+
     /// Returns true if this state has taken the place of the other one, which has another key.
     fn continues(&self, other: &Candidate) -> bool {
         let Some(lineage) = &self.state.lineage else {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use alloy_cluster::{Handover, SavedState, Version};
 use bytes::Bytes;
 
-use crate::intents::State;
+use crate::intents::{IsAhead, State};
 
 /// The time for which the state of a key that is no longer a target is kept. Only the time while the component runs
 /// counts.
@@ -52,6 +52,8 @@ pub(super) struct SavedStates {
     changed: BTreeSet<u64>,
     /// The length of all states together.
     bytes: usize,
+    /// The order of the component's positions, if they have one.
+    pub(super) is_ahead: Option<IsAhead>,
 }
 
 #[derive(Debug)]
@@ -91,7 +93,7 @@ impl SavedStates {
                 && known.version < version;
             if !is_next
                 && let (Some(old), Some(new)) = (State::decode(known.state.clone()), &decoded)
-                && old.is_further_than(new)
+                && old.is_further_than(new, self.is_ahead)
             {
                 known.version = version;
                 self.changed.insert(key);
