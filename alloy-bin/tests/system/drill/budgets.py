@@ -615,7 +615,7 @@ def delays(hit: Hit, timeline: Timeline) -> list[Delay]:
         case "stalled":
             return [takeover(hit, timeline)]
         case "cut off":
-            repeated = [retransmission(hit, timeline), *repeated_backlog(hit, timeline)]
+            repeated = [*retransmission(hit, timeline), *repeated_backlog(hit, timeline)]
             return [takeover(hit, timeline), *repeated]
         case "split":
             # When the sides meet, fresh samples wait until Prometheus has refused those that both have scraped.
@@ -683,16 +683,26 @@ def holds_targets(hit: Hit, timeline: Timeline, at: float) -> bool:
     return not (is_apart and timeline.working(at) - hit.members)
 
 
-def retransmission(hit: Hit, timeline: Timeline) -> Delay:
-    """The targets of a member that is back wait until TCP repeats its running requests. That takes at most as long as the fault."""
-    until = hit.end
-    for write in timeline.evidence.writes:
+def retransmission(hit: Hit, timeline: Timeline) -> Iterator[Delay]:
+    """The targets of a member that is back wait until TCP repeats its running requests. That takes at most as long as the fault.
+
+    A target waits no longer once Prometheus has a scrape that this member has made since its return.
+    """
+    evidence, until = timeline.evidence, hit.end
+    for write in evidence.writes:
         is_old = bool(write.samples) and all(sample.at < hit.end for sample in write.samples)
         if is_old and write.member in hit.members and write.at <= 2 * hit.end - hit.begin:
             until = max(until, write.at)
     # The first packets pass just before the drill notes the end.
     waiting = dataclasses.replace(hit, begin=hit.end - FLIGHT_S, end=until - INTERVAL_S)
-    return Delay(timeline.scraped_by(waiting), hit.end, until)
+    stored_times = evidence.stored_times()
+    for target in timeline.scraped_by(waiting):
+        fresh = (
+            stored_times.get(answer.number, math.inf)
+            for answer in evidence.answers_of(target)
+            if answer.member in hit.members and answer.at > hit.end + FLIGHT_S
+        )
+        yield Delay(frozenset({target}), hit.end, min([until, *fresh]))
 
 
 def repeated_backlog(hit: Hit, timeline: Timeline) -> Iterator[Delay]:

@@ -250,8 +250,9 @@ def of_lines(evidence: Evidence) -> Iterator[Difference]:
 def of_traces(evidence: Evidence) -> Iterator[Difference]:
     """A trace with an error must arrive whole and once, and any other not at all."""
     for trace in evidence.traces:
-        # An error that comes after the decision does not change it.
-        is_late = trace.error == 1 and (
+        # An error that comes after the decision does not change it. It has come in time if the span before it is stored.
+        may_be_late = trace.error == 1 and not evidence.stored_spans.get((trace.number, 0))
+        is_late = may_be_late and (
             len(trace.spans) < 2
             or trace.spans[1].acknowledged - trace.spans[0].at > DECISION_WAIT_S - 1
         )
