@@ -17,6 +17,7 @@ from .evidence import (
     Arrival,
     Evidence,
     Push,
+    Trace,
     Write,
 )
 from .limits import FLIGHT_S, TOLERATED_STALL_S
@@ -250,12 +251,7 @@ def of_lines(evidence: Evidence) -> Iterator[Difference]:
 def of_traces(evidence: Evidence) -> Iterator[Difference]:
     """A trace with an error must arrive whole and once, and any other not at all."""
     for trace in evidence.traces:
-        # An error that comes after the decision does not change it. It has come in time if the span before it is stored.
-        may_be_late = trace.error == 1 and not evidence.stored_spans.get((trace.number, 0))
-        is_late = may_be_late and (
-            len(trace.spans) < 2
-            or trace.spans[1].acknowledged - trace.spans[0].at > DECISION_WAIT_S - 1
-        )
+        is_late = may_have_late_error(evidence, trace)
         is_stored = any(evidence.stored_spans.get((trace.number, place)) for place in (0, 1))
         for place, push in enumerate(trace.spans):
             subject = f"trace {trace.number} span {place}"
@@ -281,6 +277,14 @@ def of_traces(evidence: Evidence) -> Iterator[Difference]:
                 times = (push.at, push.acknowledged)
                 held = tuple(Arrival(copy.member, at) for at in times for copy in copies)
                 yield Difference(Harm.SPAN_DOUBLED, subject, held + copies)
+
+
+def may_have_late_error(evidence: Evidence, trace: Trace) -> bool:
+    """An error that comes after the decision does not change it. It has come in time if the span before it is stored."""
+    if trace.error != 1 or evidence.stored_spans.get((trace.number, 0)):
+        return False
+    spans = trace.spans
+    return len(spans) < 2 or spans[1].acknowledged - spans[0].at > DECISION_WAIT_S - 1
 
 
 def of_span_metrics(evidence: Evidence) -> Iterator[Difference]:

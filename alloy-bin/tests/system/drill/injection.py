@@ -147,7 +147,9 @@ class Injector:
         for span in sorted(stored)[self.first :: STRIDE]:
             for fault, copies in (("lost", []), ("doubled", [*stored[span], stored[span][0]])):
                 harmed = dataclasses.replace(self.evidence, stored_spans=stored | {span: copies})
-                yield Trial(fault, "spans", notices(harmed))
+                # It is no fault if a trace is not sampled whose error may have come after the decision.
+                if copies or not differences.may_have_late_error(harmed, harmed.traces[span[0]]):
+                    yield Trial(fault, "spans", notices(harmed))
 
     def comparison(
         self, evidence: Evidence, compare: Callable[[Evidence], Iterable[Difference]]
