@@ -8,7 +8,7 @@ from . import table
 from .budgets import SPAN_S, Budget, grant, items_in
 from .differences import Harm
 from .evidence import DECISION_WAIT_S, DELTA_S, INTERVAL_S, LINE_S, SPAN_RETRY_S, Event
-from .hits import ALL_TARGETS, DOWN, STEP_S, Hit, Timeline
+from .hits import ALL_TARGETS, DOWN, FAILED, STEP_S, Hit, Timeline
 from .limits import DETECTION_S, FLIGHT_S, ISOLATION_S, LAST_S, TAKEOVER_S
 from .schedule import NAMES
 
@@ -25,6 +25,7 @@ def partition_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         yield from overtaken_markers(hit, timeline)
         yield from markers_of_dropped_targets(hit, timeline)
         yield from first_scrape_at_meeting(hit, timeline)
+        yield from overtaken_late_scrapes(hit, timeline)
         yield from spans_without_answer(hit, timeline)
         yield from waiting_counts(hit, timeline)
     if hit.kind == "cut off":
@@ -107,6 +108,23 @@ def first_scrape_at_meeting(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
             first, last = start.end - FLIGHT_S, start.end + FLIGHT_S
             cause = hit.cause(table.SPLIT)
             yield grant(cause, Harm.SCRAPED_TWICE, 1, first, last, members=start.members)
+
+
+def overtaken_late_scrapes(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """A member fails in a split, and a new owner makes up for its slot. The other side has missed that slot, and sends the next one first."""
+    for failure in timeline.during(hit.begin, hit.end, *FAILED):
+        noticed = min(hit.end, failure.begin + DETECTION_S)
+        for target in failure.targets:
+            answers = timeline.evidence.answers_of(target)
+            for late in (one for one in answers if failure.begin < one.at <= noticed):
+                next_slot = {one.member for one in answers if 0 < one.at - late.at < INTERVAL_S - 1}
+                sides = {name in hit.members for name in next_slot}
+                if late.member in next_slot and len(sides) == 2:
+                    cause, only = hit.cause(table.SPLIT), frozenset({target})
+                    at = late.at
+                    yield grant(
+                        cause, Harm.SCRAPE_LOST, 1, at, at, targets=only, needs_refusal=True
+                    )
 
 
 def have_all_ended(timeline: Timeline, begin: float, end: float) -> bool:
