@@ -616,7 +616,7 @@ def delays(hit: Hit, timeline: Timeline) -> list[Delay]:
             return [takeover(hit, timeline)]
         case "cut off":
             repeated = [*retransmission(hit, timeline), *repeated_backlog(hit, timeline)]
-            return [takeover(hit, timeline), *repeated]
+            return [takeover(hit, timeline), *repeated, *repeated_failures(hit, timeline)]
         case "split":
             # When the sides meet, fresh samples wait until Prometheus has refused those that both have scraped.
             targets = timeline.scraped_by(hit)
@@ -717,6 +717,16 @@ def repeated_backlog(hit: Hit, timeline: Timeline) -> Iterator[Delay]:
         )
         old = {one.target for one in samples if one.at < hit.begin and one.target is not None}
         yield Delay(frozenset(old), hit.end, first, scraped_since=hit.end - INTERVAL_S)
+
+
+def repeated_failures(hit: Hit, timeline: Timeline) -> Iterator[Delay]:
+    """A member returns with a backlog of `up = 0`. A target waits for the request with the last of them until TCP repeats it."""
+    for write in timeline.evidence.writes:
+        is_repeated = write.member in hit.members and hit.end < write.at <= 2 * hit.end - hit.begin
+        if is_repeated and write.is_taken:
+            failed = (one for one in write.samples if one.name == "up" and one.value == 0)
+            old = {one.target for one in failed if one.at < hit.end and one.target is not None}
+            yield Delay(frozenset(old), hit.end, write.at, scraped_since=hit.end - INTERVAL_S)
 
 
 def takeover(hit: Hit, timeline: Timeline) -> Delay:
