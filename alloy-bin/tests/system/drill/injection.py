@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator
 from . import differences
 from .checker import Checker
 from .differences import Difference, Harm
-from .evidence import Answer, Event, Evidence
+from .evidence import Answer, Event, Evidence, Write
 from .hits import Hit
 
 # The part of the injected faults that has to be found.
@@ -81,7 +81,9 @@ class Injector:
             if not numbers:
                 continue
             rest = {number: at for number, at in evidence.samples.items() if number not in numbers}
-            yield Trial("lost", "scrapes", notices(dataclasses.replace(evidence, samples=rest)))
+            writes = without_stored(evidence.writes, target, {evidence.samples[n] for n in numbers})
+            harmed = dataclasses.replace(evidence, samples=rest, writes=writes)
+            yield Trial("lost", "scrapes", notices(harmed))
 
             first = self.evidence.answers[min(numbers)]
             again = Answer(-1, target, first.member, first.at)
@@ -164,3 +166,13 @@ class Injector:
 
         before = violations(evidence)
         return lambda harmed: bool(violations(harmed) - before)
+
+
+def without_stored(writes: list[Write], target: int, times: set[float]) -> list[Write]:
+    """Returns the requests of a run in which no member has sent these scrapes of the target."""
+
+    def without(write: Write) -> Write:
+        rest = (one for one in write.samples if one.target != target or one.at not in times)
+        return dataclasses.replace(write, samples=tuple(rest))
+
+    return [without(write) for write in writes]
