@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use alloy_cluster::testing::{Network, NetworkOptions};
-use alloy_cluster::{Activity, Hint, Key, Member, Node, Phase, Version, View};
+use alloy_cluster::{Activity, Hint, Key, Member, Node, Phase, StepLimits, Version, View};
 use bytes::Bytes;
 
 const KEYS: Key = 30;
@@ -404,6 +404,32 @@ fn joining_members_get_only_the_copies_for_which_active_ones_are_lacking() {
         assert_eq!(states.iter().sum::<usize>(), holders * KEYS as usize);
         network.leave(name);
     }
+}
+
+#[test]
+fn a_silent_joining_member_does_not_delay_the_copies_for_the_successors() {
+    let mut network = Network::new(NetworkOptions::healthy(1), KEYS);
+    network.limit_steps(StepLimits {
+        keys: 1024,
+        open: 2,
+    });
+    for name in &NAMES[..2] {
+        start(&mut network, name, &Disk::default());
+    }
+    start_joining(&mut network, "new");
+    network.run_for(seconds(10), |_| {});
+    assert_eq!(states_of(&network, "new"), KEYS as usize);
+    network.pause("new");
+    network.run_for(seconds(2), |network| {
+        for key in 0..KEYS {
+            let [one, other] = [0, 1].map(|index| {
+                let (version, _) = network.handover(NAMES[index]).state(key).unwrap();
+                version.sequence
+            });
+            // A copy is at most 250 ms and one message old, and a state changes every 50 ms.
+            assert!(one.abs_diff(other) <= 8, "key {key}: {one} and {other}");
+        }
+    });
 }
 
 #[test]
