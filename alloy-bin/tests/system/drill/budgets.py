@@ -686,7 +686,7 @@ def holds_targets(hit: Hit, timeline: Timeline, at: float) -> bool:
 def retransmission(hit: Hit, timeline: Timeline) -> Iterator[Delay]:
     """The targets of a member that is back wait until TCP repeats its running requests. That takes at most as long as the fault.
 
-    A target waits no longer once Prometheus has a scrape that this member has made since its return.
+    A target waits no longer once Prometheus has a scrape that this member has made since its return, or one of a slot after its last.
     """
     evidence, until = timeline.evidence, hit.end
     for write in evidence.writes:
@@ -697,12 +697,12 @@ def retransmission(hit: Hit, timeline: Timeline) -> Iterator[Delay]:
     waiting = dataclasses.replace(hit, begin=hit.end - FLIGHT_S, end=until - INTERVAL_S)
     stored_times = evidence.stored_times()
     for target in timeline.scraped_by(waiting):
-        fresh = (
-            stored_times.get(answer.number, math.inf)
-            for answer in evidence.answers_of(target)
-            if answer.member in hit.members and answer.at > hit.end + FLIGHT_S
-        )
-        yield Delay(frozenset({target}), hit.end, min([until, *fresh]))
+        answers = [one for one in evidence.answers if one.target == target]
+        own = [one for one in answers if one.member in hit.members and one.at <= until]
+        fresh = [one for one in own if one.at > hit.end + FLIGHT_S]
+        fresh += [one for one in answers if one.at > own[-1].at + INTERVAL_S / 2]
+        stored = (stored_times.get(one.number, math.inf) for one in fresh)
+        yield Delay(frozenset({target}), hit.end, min([until, *stored]))
 
 
 def repeated_backlog(hit: Hit, timeline: Timeline) -> Iterator[Delay]:
