@@ -34,6 +34,7 @@ FINGERPRINT_BYTES = 1024
 def restart_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
     if hit.kind == "killed":
         yield from traces_of_earlier_kills(hit, timeline)
+        yield from traces_of_other_starter(hit, timeline)
         yield from traces_passed_on_at_start(hit, timeline)
         yield from backlog_with_lost_holder(hit, timeline)
         yield from backlog_split_off_without_holder(hit, timeline)
@@ -70,6 +71,18 @@ def traces_of_earlier_kills(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
             return
         begin, end, ended = kill.begin - DECISION_WAIT_S - 1, kill.begin + FLIGHT_S, kill.begin
         yield from lost_traces(hit.cause(table.OVERLAP), TRACES, begin, end)
+
+
+def traces_of_other_starter(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """A member joins, and gets the traces that another one has had since before its kill. It loses its volume before their decision."""
+    if not own(hit, timeline.during(hit.begin, hit.end, "volume lost")):
+        return
+    for start in own(hit, timeline.during(hit.begin - DECISION_WAIT_S, hit.begin, "starting")):
+        for kill in timeline.during(start.begin - START_DECISION_S - 1, start.begin, "killed"):
+            has_volume = not own(kill, timeline.during(kill.begin, kill.end, "volume lost"))
+            if kill.members != hit.members and kill.end <= hit.begin and has_volume:
+                begin, end = kill.begin - DECISION_WAIT_S - 1, kill.begin + FLIGHT_S
+                yield from lost_traces(hit.cause(table.OVERLAP), TRACES, begin, end)
 
 
 def traces_passed_on_at_start(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
