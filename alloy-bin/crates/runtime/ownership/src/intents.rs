@@ -29,7 +29,7 @@ use alloy_cluster::timeouts::TICK;
 use alloy_formats::telemetry::{Labels, Origin as Lines};
 use state::{OwnershipPeriod, put_periods, take_periods};
 
-pub(super) use state::{IsAhead, Lineage, Progress, State, StateRef};
+pub(super) use state::{Lineage, Progress, State, StateRef};
 
 mod acting;
 pub(super) mod fence;

@@ -85,14 +85,6 @@ impl Position {
         self.offset == 0 && self.intent.is_none() && self.fingerprint.bytes < DISTINCT_BYTES
     }
 
-    /// Returns true if this position is later than the other one in the same file. That is never known if the other one is in
-    /// the first KiB, because its fingerprint then covers fewer bytes.
-    pub(super) fn is_ahead_of(&self, other: &Position) -> bool {
-        self.identity.inode == other.identity.inode
-            && self.fingerprint == other.fingerprint
-            && self.offset > other.offset
-    }
-
     /// Returns this position for content that is gone. No file has it, not even one that gets the same bytes again.
     pub(super) fn ended(self) -> Self {
         let fingerprint = Fingerprint {
@@ -243,23 +235,6 @@ mod tests {
         for position in [plain, underway, long, Position::default()] {
             assert_eq!(Position::decode(&position.encode()), Some(position));
         }
-    }
-
-    #[test]
-    fn only_positions_in_the_same_content_have_an_order() {
-        let at = |inode, byte, offset: usize| Position {
-            identity: Identity { device: 0, inode },
-            fingerprint: Fingerprint::of(&vec![byte; offset]),
-            offset: offset as u64,
-            ..Position::default()
-        };
-        let position = at(1, b'a', 3000);
-        assert!(position.is_ahead_of(&at(1, b'a', 1024)));
-        assert!(!position.is_ahead_of(&position));
-        assert!(!position.is_ahead_of(&at(1, b'a', 4000)));
-        assert!(!position.is_ahead_of(&at(2, b'a', 2000)), "renamed away");
-        assert!(!position.is_ahead_of(&at(1, b'b', 2000)), "truncated");
-        assert!(!position.is_ahead_of(&at(1, b'a', 1023)), "maybe truncated");
     }
 
     #[test]

@@ -22,7 +22,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use twox_hash::XxHash64;
 
-use crate::intents::{IsAhead, Lineage, StateRef};
+use crate::intents::{Lineage, StateRef};
 use crate::lock::lock;
 use crate::member::key_changes::KeyChanges;
 use crate::member::local::LocalMember;
@@ -78,7 +78,6 @@ struct Clustered {
 pub struct OwnPositions {
     records: Vec<Record>,
     replace_states: bool,
-    is_ahead: Option<IsAhead>,
 }
 
 /// An ownership period that has begun.
@@ -106,12 +105,6 @@ impl OwnPositions {
     /// Declares the saved states outdated, because the component has run without saving them since.
     pub fn replace_states(&mut self) {
         self.replace_states = true;
-    }
-
-    /// Sets the order of the component's positions. It decides between two states that have no common period.
-    #[doc(hidden)]
-    pub fn set_order(&mut self, is_ahead: fn(&[u8], &[u8]) -> bool) {
-        self.is_ahead = Some(is_ahead);
     }
 
     fn push(&mut self, lineage: Lineage, accepted_position: &[u8], accepted_ns: i64) {

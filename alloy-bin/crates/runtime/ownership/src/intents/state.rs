@@ -22,9 +22,6 @@ const FORMER_KEYS_MAX: usize = 8;
 const LABEL_SETS_MAX: usize = 4;
 const LABELS_BYTES_MAX: usize = 8 << 10;
 
-/// A function of the component that returns true if the first position is later than the second one in the same file.
-pub(crate) type IsAhead = fn(&[u8], &[u8]) -> bool;
-
 /// One period of ownership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct OwnershipPeriod {
@@ -105,7 +102,7 @@ impl State {
     /// Returns true if continuing from this state repeats fewer lines than from the other: the other is an earlier
     /// copy of this one, or more lines were delivered under this one.
     /// Batches that the other one repeats with their times do not count.
-    pub(crate) fn is_further_than(&self, other: &State, is_ahead: Option<IsAhead>) -> bool {
+    pub(crate) fn is_further_than(&self, other: &State) -> bool {
         let (Some(own), Some(others)) = (self.progress(), other.progress()) else {
             return false;
         };
@@ -116,35 +113,18 @@ impl State {
             .periods
             .iter()
             .any(|period| self.has_period(period.id));
-        if !has_common_period && let Some(is_ahead) = is_ahead {
-            if self.has_delivered_all_of(other, is_ahead) {
-                return true;
-            }
-            if other.has_delivered_all_of(self, is_ahead) {
-                return false;
-            }
-        }
         let is_repeated = other
             .batches
             .iter()
             .any(|(base_ns, _)| *base_ns == own.delivered_ns);
         // A state without a common period may have begun at the start of the file, and give late times to early lines.
+        // IMPORTANT: a larger offset proves nothing. A truncated file can get the same first bytes again, and the rest of
+        // its rotated copy would be lost.
         let first_periods = self.periods.first().zip(other.periods.first());
         let has_begun_earlier = first_periods.is_some_and(|(own, others)| own.id < others.id);
         (has_common_period || has_begun_earlier)
             && own.delivered_ns > others.delivered_ns
             && !is_repeated
-    }
-
-    /// Returns true if this state has begun at the start of a file, and has delivered more of it than the other has accepted.
-    fn has_delivered_all_of(&self, other: &State, is_ahead: IsAhead) -> bool {
-        // A first period that begins at the end of a file, or after a line, has a time.
-        let first = self.periods.first();
-        let has_read_all = first.is_some_and(|period| period.from_ns <= 0);
-        let undelivered = self.batches.first().map(|(_, position)| position);
-        let delivered = undelivered.or(self.accepted_position.as_ref());
-        let positions = delivered.zip(other.accepted_position.as_ref());
-        has_read_all && positions.is_some_and(|(own, others)| is_ahead(own, others))
     }
 
     fn has_period(&self, id: u64) -> bool {

@@ -3,7 +3,7 @@
 use alloy_cluster::Version;
 
 use super::*;
-use crate::intents::{Inherited, Intents, IsAhead, Lineage};
+use crate::intents::{Inherited, Intents, Lineage};
 
 /// All keys are of one file.
 const SOURCE: u64 = 77;
@@ -224,42 +224,6 @@ fn labels_that_come_back_after_many_others_continue_where_the_last_ones_stopped(
     }
     world.start(0, 1, Some(&first));
     check(world.run(100), &[(1, "last")]);
-}
-
-#[test]
-fn a_new_reader_wins_against_a_saved_state_only_if_it_has_delivered_all_its_lines() {
-    // A position is the name of a file and a digit.
-    let is_ahead: IsAhead = |one, other| one[0] == other[0] && one[1] > other[1];
-    let restarted = read(1, "job=a", None, 10, "a3");
-    for (from_ns, undelivered, accepted, expected) in [
-        (i64::MIN, None, "a7", "a7"),
-        (i64::MIN, Some("a4"), "a7", "a7"),
-        // Its undelivered lines would be stored twice.
-        (i64::MIN, Some("a0"), "a7", "a3"),
-        (i64::MIN, None, "a2", "a3"),
-        // The rest of the rotated file would be lost.
-        (i64::MIN, None, "b7", "a3"),
-        // It has begun at the end of the file, so the lines before would be lost.
-        (20, None, "a7", "a3"),
-    ] {
-        let mut intents = Intents::default();
-        intents.begin(Lineage::new(1, SOURCE, None), None, from_ns, 20);
-        intents.handle_accepted_position(1, "a0".into(), 20, Some((0, 21)));
-        intents.handle_accepted_position(1, accepted.into(), 21, None);
-        if let Some(position) = undelivered {
-            intents.handle_accepted_position(1, position.into(), 21, Some((1, 22)));
-            intents.handle_accepted_position(1, accepted.into(), 21, None);
-        }
-        let mut world = World::new(0, &[&[(1, "job=a")], &[(1, "job=a")]]);
-        for node in &mut world.nodes {
-            node.saved.is_ahead = Some(is_ahead);
-        }
-        world.save(1, 1, 1, &intents.end(1).unwrap());
-        // The saved state has the higher term, so the handover chooses it, and copies it to the new reader.
-        world.save(1, 1, 2, &restarted);
-        world.start(0, 1, Some(&restarted));
-        check(world.run(100), &[(1, expected)]);
-    }
 }
 
 #[test]

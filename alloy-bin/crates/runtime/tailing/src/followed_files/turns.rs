@@ -83,10 +83,6 @@ impl Turns for LogShard {
 /// Returns the bookmarks as positions for the cluster.
 fn own_positions(bookmarks: &Bookmarks) -> OwnPositions {
     let mut own = OwnPositions::default();
-    own.set_order(|one, other| {
-        let positions = Position::decode(one).zip(Position::decode(other));
-        positions.is_some_and(|(one, other)| one.is_ahead_of(&other))
-    });
     if bookmarks.were_saved_alone() {
         own.replace_states();
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::lookups::Member;
+use super::lookups::Target;
 use super::saved_states::Record;
 use crate::intents::State;
 use alloy_formats::telemetry::Labels;
@@ -38,9 +38,8 @@ pub(super) fn choose(
     key: u64,
     given: Option<&Bytes>,
     mut records: Vec<Record>,
-    member: &Member<'_>,
+    targets: &BTreeMap<u64, Target>,
 ) -> Option<Bytes> {
-    let targets = member.targets;
     records.sort_by_key(|record| std::cmp::Reverse(record.version));
     let mut states = Vec::new();
     if let Some(given) = given {
@@ -63,7 +62,7 @@ pub(super) fn choose(
         }
         let is_furthest = best
             .get(&key)
-            .is_none_or(|known| state.is_further_than(&known.state, member.saved.is_ahead));
+            .is_none_or(|known| state.is_further_than(&known.state));
         if is_furthest {
             best.insert(key, Candidate { key, bytes, state });
         }

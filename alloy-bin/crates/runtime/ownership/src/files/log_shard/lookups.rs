@@ -301,7 +301,7 @@ impl Lookups {
                 self.postpone(now, key);
             } else if let Some(Waiting { state, origin, .. }) = self.waiting.remove(&key) {
                 let found = records.len();
-                let (state, origin) = match choose(key, state.as_ref(), records, member) {
+                let (state, origin) = match choose(key, state.as_ref(), records, member.targets) {
                     Some(better) => (Some(better), Origin::Replica),
                     None => (state, origin),
                 };

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use alloy_cluster::{Handover, SavedState, Version};
 use bytes::Bytes;
 
-use crate::intents::{IsAhead, State};
+use crate::intents::State;
 
 /// The time for which the state of a key that is no longer a target is kept. Only the time while the component runs
 /// counts.
@@ -52,8 +52,6 @@ pub(super) struct SavedStates {
     changed: BTreeSet<u64>,
     /// The length of all states together.
     bytes: usize,
-    /// The order of the component's positions, if they have one.
-    pub(super) is_ahead: Option<IsAhead>,
 }
 
 #[derive(Debug)]
@@ -93,7 +91,7 @@ impl SavedStates {
                 && known.version < version;
             if !is_next
                 && let (Some(old), Some(new)) = (State::decode(known.state.clone()), &decoded)
-                && old.is_further_than(new, self.is_ahead)
+                && old.is_further_than(new)
             {
                 known.version = version;
                 self.changed.insert(key);

@@ -163,7 +163,6 @@ impl Task {
             loaded
         };
         let now = Instant::now();
-        self.saved.is_ahead = own.is_ahead;
         records
             .into_iter()
             .for_each(|record| self.saved.put(now, record));
