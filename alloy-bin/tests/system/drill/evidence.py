@@ -180,10 +180,6 @@ class Evidence:
         return step.member, sum(start.begin <= step.at for start in starts)
 
 
-def line_text(file: int, number: int) -> str:
-    return f"file {file} line {number}\n"
-
-
 def clock(at: float) -> str:
     """Returns a time as the agents' logs have it."""
     return f"{time.strftime('%H:%M:%S', time.gmtime(at))}.{int(at % 1 * 1000):03}"

@@ -16,7 +16,7 @@ from .budgets import (
     lost_traces,
 )
 from .differences import Harm
-from .evidence import DECISION_WAIT_S, DELTA_S, INTERVAL_S, LINE_S, SPAN_RETRY_S, TRACE_S, line_text
+from .evidence import DECISION_WAIT_S, DELTA_S, INTERVAL_S, LINE_S, SPAN_RETRY_S, TRACE_S
 from .hits import DOWN, FAILED, Hit, Timeline
 from .limits import DETECTION_S, FLIGHT_S, LAST_S, TAKEOVER_S
 from .schedule import NAMES
@@ -27,8 +27,6 @@ START_DECISION_S = 10
 CLAIM_WAIT_S = 10
 # The time for which a member that leaves offers its undecided traces to one that refuses them. It then hands over its backlog of spans.
 TRACE_OFFER_S = 5
-# The bytes at the beginning of a file by which positions are known to be in the same file.
-FINGERPRINT_BYTES = 1024
 
 
 def restart_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
@@ -44,7 +42,7 @@ def restart_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         yield from rotated_lines_without_position(hit, timeline)
         yield from lines_behind_full_disk(hit, timeline)
         yield from copy_behind_full_disk(hit, timeline)
-        yield from position_in_first_bytes(hit, timeline)
+        yield from position_behind_new_reader(hit, timeline)
     if hit.kind == "starting":
         yield from decisions_of_stopped_members(hit, timeline)
         yield from positions_of_member_that_was_cut_off(hit, timeline)
@@ -251,21 +249,16 @@ def copy_behind_full_disk(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
                 yield dataclasses.replace(sent, side=hit.members)
 
 
-def position_in_first_bytes(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
-    """A member returns in a split in which a new one has read the files anew. Its saved positions are too short to show that these are the same files."""
-    saved = hit.begin - 1
-    rotated = max((one.end for one in timeline.during(0, saved, "files rotated")), default=0)
-    lines = timeline.evidence.lines.items()
-    written = (line_text(*line) for line, at in lines if line[0] == 0 and rotated < at <= saved)
-    has_volume = not own(hit, timeline.during(hit.begin, hit.end, "volume lost"))
-    if not has_volume or sum(map(len, written)) >= FINGERPRINT_BYTES:
+def position_behind_new_reader(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """A member returns in a split in which a new one has read the files anew. It cannot tell that they were not truncated, and uses its own positions."""
+    if own(hit, timeline.during(hit.begin, hit.end, "volume lost")):
         return
     for split in timeline.during(hit.end, hit.end, "split"):
         side = timeline.reached(min(hit.members), hit.end + FLIGHT_S)
         if side - timeline.present(split.begin):
             last = hit.end + TAKEOVER_S
-            cause, count = split.cause(table.NO_POSITION), items_in(last - saved, LINE_S)
-            yield grant(cause, Harm.LINE_REREAD_AGAIN, count, hit.end, last, members=hit.members)
+            cause, lines = split.cause(table.NO_POSITION), items_in(last - hit.begin, LINE_S)
+            yield grant(cause, Harm.LINE_REREAD_AGAIN, lines, hit.end, last, members=hit.members)
 
 
 def lines_without_position(hit: Hit, timeline: Timeline) -> Iterator[Budget]:

@@ -33,7 +33,6 @@ from .evidence import (
     Trace,
     Write,
     clock,
-    line_text,
 )
 from .members import ADDRESSES, LOGS, OTLP_PORT, SHARED, WORLD, WORLD_PORT, Member
 from .wire import nanoseconds_of, samples_of
@@ -113,7 +112,7 @@ class World:
             number = len(self.evidence.lines) // FILES
             for file in range(FILES):
                 with (SHARED / f"{file}.log").open("a") as log:
-                    log.write(line_text(file, number))
+                    log.write(f"file {file} line {number}\n")
                 self.evidence.lines[file, number] = time.time()
 
     def rotate_files(self) -> None:
