@@ -21,8 +21,8 @@ targets whose newest stored sample is too old. It has to find 95 % of each kind 
 data name no member, because the drill does not see the owner. A measured stall of the machine moves deadlines by its length,
 and from 1.5 s on it counts as a stall of all members.
 
-Four seeds at a time need about one free core. On an overloaded machine, a target can answer after its timeout of 2 s, which
-the checker reports as a false `up = 0`.
+Four seeds at a time need about one free core. On an overloaded machine, scrapes come late or time out, which the checker reports
+as missed slots or a false `up = 0`.
 """
 
 import argparse
@@ -192,6 +192,8 @@ def run_one(seed: str, arguments: list[str]) -> subprocess.CompletedProcess[str]
         ) as output:
             output.write(ran.stdout)
         outcome += f" ({output.name})"
+    if "The machine may be too slow" in ran.stdout:
+        outcome += "; the machine may be too slow"
     if stalls := sum(line.endswith(" s  machine stalled") for line in lines):
         outcome += f"; the machine stalled {stalls} times"
     print(f"seed {seed:3}  {time.time() - begin:3.0f} s  {outcome}", flush=True)
