@@ -45,6 +45,7 @@ class Timeline:
         self.evidence = evidence
         self.events = [self.until_launch(event) for event in evidence.events]
         self.events = [self.until_meeting(event) for event in self.events]
+        self.events = [self.since_answer(event) for event in self.events]
         self.events += list(self.waits_for_discovery())
         # After such a stall of the machine, the members take each other for dead.
         self.events += [
@@ -131,6 +132,14 @@ class Timeline:
         joins = [one.end for one in starts if one.end > event.end]
         joins.append(event.end + REJOIN_S)
         return dataclasses.replace(event, end=min(joins))
+
+    def since_answer(self, event: Event) -> Event:
+        """A member keeps its targets while its discovery fails, so it drops them only with the next answer."""
+        if event.kind == "targets unlisted":
+            for away in self.evidence.of("discovery away"):
+                if away.covers(event.begin + STEP_S) and away.end < event.end:
+                    return dataclasses.replace(event, begin=away.end)
+        return event
 
     def waits_for_discovery(self) -> Iterator[Event]:
         for start in self.evidence.of("starting"):
