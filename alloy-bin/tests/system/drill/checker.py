@@ -10,7 +10,7 @@ from . import differences, reported
 from .budgets import Budget, budgets, delays, repeated_pushes
 from .differences import Difference, Harm
 from .discovery_limits import discovery_limits
-from .evidence import INTERVAL_S, TARGETS, Arrival, Evidence
+from .evidence import INTERVAL_S, TARGETS, Answer, Arrival, Evidence
 from .hits import FAILED, Timeline
 from .limits import DELAY_S, DETECTION_S
 from .partition_limits import partition_limits
@@ -18,6 +18,8 @@ from .restart_delays import restart_delays
 from .restart_limits import restart_limits
 
 OF_ENDPOINT = ("endpoint away", "answers lost")
+# The longest pause of remote write between two attempts, by default.
+BACKOFF_S = 5
 
 
 @dataclasses.dataclass(frozen=True)
@@ -112,13 +114,20 @@ class Checker:
                 stored.append((evidence.samples[answer.number], at, delivered, scrape))
             # No later sample waits for one that Prometheus has refused.
             refused = self.refused_times.get(answer.number, math.inf)
-            delivered = max(delivered, at if at < math.inf else refused)
+            delivered = max(delivered, self.acknowledged(answer, at) if at < math.inf else refused)
         stored.sort(key=lambda sample: sample[:3])
         stored.append((math.inf, math.inf, delivered, Arrival("", math.inf)))
         for (newest, *_), (_, ended, older, scrape) in itertools.pairwise(stored):
             due = newest + INTERVAL_S
             if evidence.begin - INTERVAL_S < due < evidence.end - INTERVAL_S:
                 yield Wait(target, newest, ended, self.deadline(due, target, older, scrape))
+
+    def acknowledged(self, answer: Answer, stored: float) -> float:
+        """Returns until when later samples wait for a stored one. If its answer is lost, that is until the member can repeat it."""
+        for lost in self.timeline.during(stored, stored, "answers lost"):
+            repeated = max(stored, self.refused_times.get(answer.number, stored))
+            return min(repeated, lost.end + BACKOFF_S)
+        return stored
 
     def deadline(self, due: float, target: int, older_delivered: float, scrape: Arrival) -> float:
         """Returns the time by which Prometheus has to get fresh data of a target that is due.
