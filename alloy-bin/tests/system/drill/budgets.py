@@ -272,6 +272,9 @@ def lost_volume(hit: Hit, timeline: Timeline) -> list[Budget]:
         if cut.members == hit.members:
             event = table.NO_COPY
             begin, end = cut.begin - DECISION_WAIT_S - 1, cut.begin + FLIGHT_S
+    # Clients that have waited for a member send their spans at once.
+    firsts = [trace.spans[0] for trace in timeline.evidence.traces if trace.spans]
+    traces += sum(push.at < begin <= push.acknowledged <= end for push in firsts)
     found += lost_traces(hit.cause(event), traces, begin, end)
     # Without its volume, a member knows as little of its last slot as any other successor.
     dies, killed = hit.cause(table.DEATH), hit.begin + FLIGHT_S
