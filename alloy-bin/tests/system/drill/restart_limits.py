@@ -27,6 +27,8 @@ START_DECISION_S = 10
 CLAIM_WAIT_S = 10
 # The time for which a member that leaves offers its undecided traces to one that refuses them. It then hands over its backlog of spans.
 TRACE_OFFER_S = 5
+# The time for which a member that leaves sends its WALs, before it hands them over.
+FLUSH_S = 5
 
 
 def restart_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
@@ -52,6 +54,7 @@ def restart_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         yield from backlog_of_last_starter(hit, timeline)
         yield from unreported_backlog(hit, timeline)
         yield from backlog_on_lost_volume(hit, timeline)
+        yield from backlog_before_stop_of_all(hit, timeline)
         yield from backlog_lost_after_start(hit, timeline)
         yield from decisions_on_lost_volume(hit, timeline)
         yield from spans_behind_refused_traces(hit, timeline)
@@ -312,6 +315,17 @@ def backlog_on_lost_volume(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
     outage = outage_of_lost_volume(hit, timeline)
     if outage and (since := uncopied_since(hit, outage, timeline)) is not None:
         yield from backlog_of_stop(hit, outage, since, timeline)
+
+
+def backlog_before_stop_of_all(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """A member leaves in an outage and loses its volume. All others stop while it still tries to send its first seconds of backlog."""
+    outage = outage_of_lost_volume(hit, timeline)
+    if outage and hit.begin - outage.begin < LAST_S:
+        until = min(hit.begin + FLUSH_S, end_of_process(hit, timeline))
+        if timeline.members_in(until, "stopped", "absent") == set(NAMES):
+            first = outage.begin - INTERVAL_S
+            cause, scrapes = hit.cause(table.NO_COPY), items_in(hit.begin - first, INTERVAL_S)
+            yield grant(cause, Harm.SCRAPE_LOST, scrapes, first, members=hit.members)
 
 
 def backlog_lost_after_start(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
