@@ -12,14 +12,12 @@ from .differences import Difference, Harm
 from .discovery_limits import discovery_limits
 from .evidence import INTERVAL_S, TARGETS, Answer, Arrival, Evidence
 from .hits import FAILED, Timeline
-from .limits import DELAY_S, DETECTION_S
+from .limits import BACKOFF_S, DELAY_S, DETECTION_S
 from .partition_limits import partition_limits
 from .restart_delays import restart_delays
 from .restart_limits import restart_limits
 
 OF_ENDPOINT = ("endpoint away", "answers lost")
-# The longest pause of remote write between two attempts, by default.
-BACKOFF_S = 5
 
 
 @dataclasses.dataclass(frozen=True)

@@ -26,5 +26,7 @@ DELAY_S = 2
 TOLERATED_STALL_S = 1.5
 # The others take the targets of a member whose WAL has refused data for 3 s, which it learns with its next scrape.
 REFUSING_S = 5
+# The longest pause of remote write between two attempts, by default.
+BACKOFF_S = 5
 # A signal or a packet that is under way takes effect so much later than the drill notes it.
 FLIGHT_S = 0.2

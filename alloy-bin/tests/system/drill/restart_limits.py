@@ -18,7 +18,7 @@ from .budgets import (
 from .differences import Harm
 from .evidence import DECISION_WAIT_S, DELTA_S, INTERVAL_S, LINE_S, SPAN_RETRY_S, TRACE_S
 from .hits import DOWN, FAILED, Hit, Timeline
-from .limits import DETECTION_S, FLIGHT_S, LAST_S, TAKEOVER_S
+from .limits import BACKOFF_S, DETECTION_S, FLIGHT_S, LAST_S, TAKEOVER_S
 from .schedule import NAMES
 
 # The time after a start in which a member decides on none of its traces.
@@ -55,6 +55,7 @@ def restart_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         yield from unreported_backlog(hit, timeline)
         yield from backlog_on_lost_volume(hit, timeline)
         yield from backlog_before_stop_of_all(hit, timeline)
+        yield from waiting_scrapes_in_split(hit, timeline)
         yield from backlog_lost_after_start(hit, timeline)
         yield from decisions_on_lost_volume(hit, timeline)
         yield from spans_behind_refused_traces(hit, timeline)
@@ -326,6 +327,20 @@ def backlog_before_stop_of_all(hit: Hit, timeline: Timeline) -> Iterator[Budget]
             first = outage.begin - INTERVAL_S
             cause, scrapes = hit.cause(table.NO_COPY), items_in(hit.begin - first, INTERVAL_S)
             yield grant(cause, Harm.SCRAPE_LOST, scrapes, first, members=hit.members)
+
+
+def waiting_scrapes_in_split(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """A side of a split stops just after an outage. A member's scrapes wait for the backlog of the other side, and are lost with its volume."""
+    if not own(hit, timeline.during(hit.begin, hit.end, "volume lost")):
+        return
+    (name,) = hit.members
+    for split in timeline.during(hit.begin, hit.begin, "split"):
+        is_last = split.end >= end_of_process(hit, timeline) and not timeline.reached(
+            name, hit.begin + 1
+        )
+        if is_last and timeline.during(split.begin - BACKOFF_S, split.begin, "endpoint away"):
+            cause, scrapes = hit.cause(table.NO_COPY), items_in(hit.begin - split.begin, INTERVAL_S)
+            yield grant(cause, Harm.SCRAPE_LOST, scrapes, split.begin, members=hit.members)
 
 
 def backlog_lost_after_start(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
