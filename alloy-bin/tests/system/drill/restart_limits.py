@@ -44,6 +44,7 @@ def restart_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         yield from rotated_lines_without_position(hit, timeline)
         yield from lines_behind_full_disk(hit, timeline)
         yield from copy_behind_full_disk(hit, timeline)
+        yield from adoption_by_failing_holder(hit, timeline)
         yield from position_behind_new_reader(hit, timeline)
     if hit.kind == "starting":
         yield from decisions_of_stopped_members(hit, timeline)
@@ -251,6 +252,17 @@ def copy_behind_full_disk(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
                 cause, spans = hit.cause(table.OVERLAP), items_in(last - first, SPAN_S)
                 sent = grant(cause, Harm.SPAN_DOUBLED, spans, first, last, members=hit.members)
                 yield dataclasses.replace(sent, side=hit.members)
+
+
+def adoption_by_failing_holder(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
+    """A member returns from a kill in an outage. The holder adopts its copy, and fails before it has said so. Both backlogs are delivered."""
+    failures = timeline.during(hit.end, hit.end + 1, *FAILED)
+    if any(one.members != hit.members and one.begin >= hit.end for one in failures):
+        for outage in timeline.during(hit.begin, hit.begin, "endpoint away"):
+            first, last = outage.begin - DECISION_WAIT_S - FLIGHT_S, hit.begin + FLIGHT_S
+            cause, spans = hit.cause(table.OVERLAP), items_in(last - first, SPAN_S)
+            sent = grant(cause, Harm.SPAN_DOUBLED, spans, first, last, members=hit.members)
+            yield dataclasses.replace(sent, side=hit.members)
 
 
 def position_behind_new_reader(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
