@@ -1,6 +1,6 @@
 //! The allocator jemalloc and its settings.
 
-use std::ffi::{c_char, c_int, c_void};
+use std::ffi::{CStr, c_char, c_int, c_void};
 use std::ptr::null_mut;
 use std::time::Duration;
 
@@ -34,9 +34,11 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 pub(crate) fn keep_small() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     configure_glibc();
+    alloy_component::internal::release_cache_after_long_work(|| command(c"thread.tcache.flush"));
     let look = || loop {
         std::thread::sleep(LOOK_INTERVAL);
-        decay();
+        // This gives the memory back that was freed longer ago than the settings say. 4096 stands for all arenas.
+        command(c"arena.4096.decay");
         #[cfg(all(target_os = "linux", target_env = "gnu"))]
         trim_glibc();
     };
@@ -79,9 +81,9 @@ fn trim_glibc() {
     unsafe { malloc_trim(0) };
 }
 
-/// Gives the memory back that was freed longer ago than the settings say.
+/// Runs a command of jemalloc that neither takes nor returns a value.
 #[allow(unsafe_code)]
-fn decay() {
+fn command(name: &CStr) {
     unsafe extern "C" {
         fn _rjem_mallctl(
             name: *const c_char,
@@ -91,10 +93,7 @@ fn decay() {
             new_length: usize,
         ) -> c_int;
     }
-    // 4096 stands for all arenas (`MALLCTL_ARENAS_ALL`).
-    let name = c"arena.4096.decay";
     // SAFETY: this is the signature of `mallctl` in jemalloc's manual, which allows null pointers for commands
-    // that neither return nor take a value. The name ends with a zero. It is called from one thread at a time, but
-    // need not be.
+    // that neither return nor take a value. The name ends with a zero. Any thread may call it.
     let _ = unsafe { _rjem_mallctl(name.as_ptr(), null_mut(), null_mut(), null_mut(), 0) };
 }

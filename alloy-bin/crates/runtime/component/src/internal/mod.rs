@@ -24,7 +24,7 @@ pub use crate::files::notices::{note_no_instance, note_no_watch};
 pub use alloy_config::internal::{Pairs, Texts};
 pub use cluster_name::ClusterName;
 pub use derived::Derived;
-pub use long_work::long_work;
+pub use long_work::{long_work, release_cache_after_long_work};
 pub use packed_target::replace_targets;
 pub use pairs::{label, read_label_set};
 pub use series_path::SeriesPath;
