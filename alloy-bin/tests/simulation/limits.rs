@@ -58,6 +58,31 @@ impl World {
             && hits.iter().any(is_hindrance)
     }
 
+    /// Adds to the backlog of a member that cannot reach the endpoint what it may just have adopted: the undelivered items of
+    /// the processes that other faults have hit.
+    pub(crate) fn note_adoptions_without_endpoint(&mut self) {
+        for host in self.running() {
+            let mark = format!(" m{host}: ");
+            let is_adoption = |line: &str| line.contains("adopted the WAL") && line.contains(&mark);
+            if !self.has_fault(host, &[Kind::NoEndpoint]) || !self.news().any(is_adoption) {
+                continue;
+            }
+            for run in self.evidence.runs.values_mut() {
+                let is_of_hit_process = |item: &Item| {
+                    let by = run.history.items[item].accepted[0].by;
+                    run.hits.iter().any(|hit| hit.processes.contains(&by))
+                };
+                let adopted = run.history.pending().filter(is_of_hit_process);
+                let keys = BTreeSet::from_iter(adopted.map(|item| item.key));
+                let is_own =
+                    |hit: &&mut Hit| hit.fault.kind == Kind::NoEndpoint && hit.hosts == [host];
+                if let Some(hit) = run.hits.iter_mut().rfind(is_own) {
+                    hit.backlog_keys.extend(keys);
+                }
+            }
+        }
+    }
+
     /// Notes the targets that nobody scrapes because one member has dropped them, and all discoveries have failed since. The
     /// others cannot tell that from a removal. That member also stands in for none whose owner has a fault.
     pub(crate) fn note_dropped_targets(&mut self) {

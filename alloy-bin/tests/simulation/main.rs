@@ -369,6 +369,28 @@ fn the_relief_of_a_member_that_waits_for_a_rollout_counts_from_its_readiness() {
 
 #[test]
 #[ignore = "tests the checker; .ci/run has it"]
+fn a_member_without_an_endpoint_delays_other_targets_only_if_it_adopts_their_backlog() {
+    let evidence_of = |kill: &str| {
+        let text = format!(
+            "seed 2630056, 4 members, until 90000 ms
+             15000 to 45000 ms: Outage (0)
+             26000 to 80000 ms: NoEndpoint (1){kill}"
+        );
+        simulate(&Schedule::parse(&text).unwrap()).evidence
+    };
+    let hit_of = |evidence: &Evidence| evidence.runs[&Stream::Samples].hits[1].clone();
+    let alone = hit_of(&evidence_of(""));
+    assert!(alone.backlog_keys.len() < 9, "{:?}", alone.backlog_keys);
+
+    let mut evidence = evidence_of("\n28000 to 30000 ms: KillAll (0)");
+    assert_eq!(judge(&evidence, costs::rules).violations, [""; 0]);
+    evidence.run(Stream::Samples).hits[1].backlog_keys = alone.backlog_keys;
+    let violations = judge(&evidence, costs::rules).violations;
+    assert!(violations.iter().any(|one| one.starts_with("Samples Late")));
+}
+
+#[test]
+#[ignore = "tests the checker; .ci/run has it"]
 fn a_late_scrape_is_excused_only_after_the_end_of_its_target() {
     let text = "seed 8, 3 members, until 45000 ms";
     let mut evidence = simulate(&Schedule::parse(text).unwrap()).evidence;

@@ -209,6 +209,7 @@ impl World {
             self.note_moved_keys();
         }
         self.note_silent_members();
+        self.note_adoptions_without_endpoint();
         self.note_dropped_targets();
         self.note_postponed_drops();
         self.note_lone_drops();
