@@ -29,16 +29,20 @@ static SETTINGS: &[u8; 192] = b"narenas:2,\
 /// The interval at which freed memory is looked for.
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 
+/// The command that empties the cache of the calling thread.
+const FLUSH_CACHE: &CStr = c"thread.tcache.flush";
+/// The command that gives the memory back that was freed longer ago than the settings say. 4096 stands for all arenas.
+const DECAY: &CStr = c"arena.4096.decay";
+
 /// Starts a thread that gives freed memory back to the system. jemalloc itself does this only while memory is
 /// allocated, so an agent that has little to do would keep what it needed before, some 10 MiB.
 pub(crate) fn keep_small() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     configure_glibc();
-    alloy_component::internal::release_cache_after_long_work(|| command(c"thread.tcache.flush"));
+    alloy_component::internal::release_cache_after_long_work(|| _ = command(FLUSH_CACHE));
     let look = || loop {
         std::thread::sleep(LOOK_INTERVAL);
-        // This gives the memory back that was freed longer ago than the settings say. 4096 stands for all arenas.
-        command(c"arena.4096.decay");
+        command(DECAY);
         #[cfg(all(target_os = "linux", target_env = "gnu"))]
         trim_glibc();
     };
@@ -81,9 +85,9 @@ fn trim_glibc() {
     unsafe { malloc_trim(0) };
 }
 
-/// Runs a command of jemalloc that neither takes nor returns a value.
+/// Runs a command of jemalloc that neither takes nor returns a value. Returns false if jemalloc refuses it, which costs only memory.
 #[allow(unsafe_code)]
-fn command(name: &CStr) {
+fn command(name: &CStr) -> bool {
     unsafe extern "C" {
         fn _rjem_mallctl(
             name: *const c_char,
@@ -95,5 +99,16 @@ fn command(name: &CStr) {
     }
     // SAFETY: this is the signature of `mallctl` in jemalloc's manual, which allows null pointers for commands
     // that neither return nor take a value. The name ends with a zero. Any thread may call it.
-    let _ = unsafe { _rjem_mallctl(name.as_ptr(), null_mut(), null_mut(), null_mut(), 0) };
+    unsafe { _rjem_mallctl(name.as_ptr(), null_mut(), null_mut(), null_mut(), 0) == 0 }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn jemalloc_accepts_the_commands() {
+        let names = [FLUSH_CACHE, DECAY, c"thread.tcache.unknown"];
+        assert_eq!(names.map(command), [true, true, false]);
+    }
 }
