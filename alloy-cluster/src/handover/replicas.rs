@@ -17,7 +17,7 @@ use super::wire::{MESSAGE_BYTES, Message, StateCopy};
 use crate::membership::{NodeName, Phase, View};
 use crate::sharding::Key;
 use crate::sweep::Sweep;
-use crate::timeouts::{CONFIRM_TIMEOUT, TICK};
+use crate::timeouts::{ABSENCE_TIMEOUT, CONFIRM_TIMEOUT, TICK};
 
 /// Largest number of batches that wait for an acknowledgement. The keys of older batches are sent
 /// again.
@@ -112,6 +112,7 @@ impl Replicas {
     ) -> Option<Due> {
         self.flush_at.take_if(|at| *at <= now)?;
         self.flushed_at = Some(now);
+        self.forget_lost_batches(now);
         self.is_congested = self.open_copies(now) >= limits.open;
         if self.is_congested {
             self.flush_at = Some(now + TICK);
@@ -172,6 +173,15 @@ impl Replicas {
         self.sent.retain(|key, _| self.changed.contains(key));
         if !self.changed.is_empty() {
             self.flush_at = Some(now + self.interval);
+        }
+    }
+
+    /// Forgets the batches whose acknowledgements were lost. Their keys were sent again long ago.
+    fn forget_lost_batches(&mut self, now: Instant) {
+        while let Some(oldest) = self.batches.first_entry()
+            && now >= oldest.get().sent_at + ABSENCE_TIMEOUT
+        {
+            oldest.remove();
         }
     }
 
@@ -268,4 +278,26 @@ fn copy_to_send<'a>(
         .as_ref()
         .filter(|held| held.copy.state.is_some())?;
     Some((entry.seats.keeper(me), &held.copy))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_batch_without_an_answer_is_kept_for_a_minute() {
+        let (start, me) = (Instant::now(), NodeName::from("a"));
+        let mut replicas = Replicas::new(TICK);
+        let batch = Batch {
+            to: "b".into(),
+            sent_at: start,
+            versions: Vec::new(),
+        };
+        replicas.batches.insert(0, batch);
+        for (age, kept) in [(ABSENCE_TIMEOUT - TICK, 1), (ABSENCE_TIMEOUT, 0)] {
+            replicas.mark_changed(start + age, 7);
+            replicas.take_due(start + age, StepLimits::WORKER, &me, &Entries::default());
+            assert_eq!(replicas.batches.len(), kept, "after {age:?}");
+        }
+    }
 }
