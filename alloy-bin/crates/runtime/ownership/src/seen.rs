@@ -1,16 +1,19 @@
 //! [`Seen`]: the latest requests of other members, so that none is taken twice.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::hash::{DefaultHasher, Hasher as _};
 
 use bytes::Bytes;
 
-/// The number of requests that a recipient remembers. A request is repeated for a few seconds, and each of them has many
-/// spans.
-const REMEMBERED_MAX: usize = 16_384;
+/// The number of requests that a recipient remembers at least. A request is repeated for a few seconds, and each of them has
+/// many spans.
+const REMEMBERED_MIN: usize = 16_384;
+/// The number of requests that are forgotten together. Sorted blocks take 136 KiB, and a hash table with a queue up to five
+/// times as much.
+const BLOCK_REQUESTS: usize = 1024;
 
 /// The identity of a request. The IDs of a process begin at a random number, so those of two senders do not meet.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Request(u64);
 
 /// The state of a request that was seen.
@@ -24,8 +27,8 @@ pub(crate) enum Outcome {
 /// The latest requests. Almost all are taken without a reply, and only their identity is kept.
 #[derive(Default)]
 pub(crate) struct Seen {
-    order: VecDeque<Request>,
-    known: HashSet<Request>,
+    /// Each block is sorted, and the first one has the newest requests.
+    blocks: VecDeque<Vec<Request>>,
     other_outcomes: HashMap<Request, Outcome>,
 }
 
@@ -40,20 +43,19 @@ impl Request {
 impl Seen {
     /// Returns `None` for a request that is new or forgotten.
     pub(crate) fn outcome(&self, request: Request) -> Option<Outcome> {
-        self.known.get(&request)?;
+        let mut blocks = self.blocks.iter();
+        blocks.find(|block| block.binary_search(&request).is_ok())?;
         let other = self.other_outcomes.get(&request).cloned();
         other.or(Some(Outcome::Ended(Ok(Bytes::new()))))
     }
 
     pub(crate) fn begin(&mut self, request: Request) {
-        if self.order.len() >= REMEMBERED_MAX
-            && let Some(oldest) = self.order.pop_front()
-        {
-            self.known.remove(&oldest);
-            self.other_outcomes.remove(&oldest);
+        let is_full = |block: &Vec<Request>| block.len() == BLOCK_REQUESTS;
+        if self.blocks.front().is_none_or(is_full) {
+            self.begin_block();
         }
-        self.order.push_back(request);
-        self.known.insert(request);
+        let newest = &mut self.blocks[0];
+        newest.insert(newest.partition_point(|other| *other < request), request);
         self.other_outcomes.insert(request, Outcome::Running);
     }
 
@@ -62,6 +64,15 @@ impl Seen {
         if is_known && !result.as_ref().is_ok_and(Bytes::is_empty) {
             self.other_outcomes.insert(request, Outcome::Ended(result));
         }
+    }
+
+    fn begin_block(&mut self) {
+        if self.blocks.len() > REMEMBERED_MIN / BLOCK_REQUESTS {
+            for request in self.blocks.pop_back().into_iter().flatten() {
+                self.other_outcomes.remove(&request);
+            }
+        }
+        self.blocks.push_front(Vec::with_capacity(BLOCK_REQUESTS));
     }
 }
 
@@ -85,12 +96,17 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_request_is_forgotten_also_if_it_ends_later() {
+    fn the_oldest_requests_are_forgotten_also_if_they_end_later() {
+        let request = |id: usize| Request::new(["a", "b", "c"][id % 3], id as u64);
         let mut seen = Seen::default();
-        (0..=REMEMBERED_MAX as u64).for_each(|id| seen.begin(Request::new("a", id)));
-        seen.end(Request::new("a", 0), Err("late".to_owned()));
-        let outcomes = [0, 1].map(|id| seen.outcome(Request::new("a", id)));
-        assert_eq!(outcomes, [None, Some(Outcome::Running)]);
-        assert_eq!(seen.other_outcomes.len(), REMEMBERED_MAX);
+        let last = REMEMBERED_MIN + BLOCK_REQUESTS;
+        (0..=last).for_each(|id| seen.begin(request(id)));
+        seen.end(request(0), Err("late".to_owned()));
+        for id in 0..=last + 1 {
+            let expected = (BLOCK_REQUESTS..=last).contains(&id);
+            let expected = expected.then_some(Outcome::Running);
+            assert_eq!(seen.outcome(request(id)), expected, "{id}");
+        }
+        assert_eq!(seen.other_outcomes.len(), REMEMBERED_MIN + 1);
     }
 }
