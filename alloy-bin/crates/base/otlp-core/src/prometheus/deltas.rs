@@ -117,6 +117,8 @@ pub struct Deltas {
     cells: usize,
     /// The limit, if it is not [`CELLS_MAX`].
     cells_max: Option<usize>,
+    /// Another member may have written the points that were added before this time, too.
+    copied_until: Option<Instant>,
 }
 
 /// The changes that one message makes to the totals.
@@ -144,7 +146,9 @@ impl Deltas {
         };
         let was_single = matches!(writer, Writer::SingleSince(since) if since <= stream.seen);
         let has_room_between = milliseconds(interval_ns.end) > milliseconds(stream.last_ns) + 1;
-        if was_single || interval_ns.start == stream.last_ns || !has_room_between {
+        let may_be_copied = self.copied_until.is_some_and(|until| stream.seen < until);
+        let follows_own_point = interval_ns.start == stream.last_ns && !may_be_copied;
+        if was_single || follows_own_point || !has_room_between {
             return false;
         }
         Deltas::end(additions, key);
@@ -221,6 +225,13 @@ impl Deltas {
             .values()
             .map(|stream| stream.total.cells())
             .sum();
+    }
+
+    /// Notes that another member may write the points that are added before this time, too, each with a total that starts at
+    /// zero. A reader would count this member's whole total again if it went on.
+    #[doc(hidden)]
+    pub fn expect_copies_until(&mut self, until: Instant) {
+        self.copied_until = Some(until);
     }
 
     /// Returns the memory of all streams.

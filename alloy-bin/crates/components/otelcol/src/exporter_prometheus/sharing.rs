@@ -182,7 +182,10 @@ impl Shared {
                 .writers
                 .set_members(&members, route.others().count(), now);
         }
-        state.writers.handle_tick(now);
+        if let Some(until) = state.writers.handle_tick(now) {
+            self.bridge
+                .change_deltas(|deltas| deltas.expect_copies_until(until));
+        }
         let result = work(&mut state, route, now);
         if state.writers.changes() != changes {
             self.unnotified.notify_one();
@@ -217,8 +220,21 @@ impl Shared {
         let written = self.bridge.write(metrics, Some(share)).await;
         if written.is_err() {
             self.with(Writers::handle_refusal);
+        } else if self.has_moved(metrics, Instant::now()) {
+            // These samples have missed the flush after the move, and the new owner's would overtake them.
+            self.moved.notify_one();
         }
         written
+    }
+
+    /// Returns true if the owners have just changed, and one of the resources belongs to another member.
+    pub(super) fn has_moved(&self, metrics: &OtlpBatch, now: Instant) -> bool {
+        self.with(|writers, _| writers.is_settling(now))
+            && self
+                .plan()
+                .split(metrics)
+                .iter()
+                .any(|(to, _)| to.is_some())
     }
 
     /// Offers each part to the owners of its resources, and returns what they have not taken.

@@ -160,9 +160,11 @@ impl Writers {
         self.set_own(self.own.destination, Ability::Stopped, now);
     }
 
-    /// Handles the passing of time. It has to be called at least once a second.
-    pub(super) fn handle_tick(&mut self, now: Instant) {
-        if now.saturating_duration_since(self.ticked) > STALL {
+    /// Handles the passing of time. It has to be called at least once a second. After a stall, it returns the time until which
+    /// other members may write the same points as this one, because they have got no answer.
+    pub(super) fn handle_tick(&mut self, now: Instant) -> Option<Instant> {
+        let was_stalled = now.saturating_duration_since(self.ticked) > STALL;
+        if was_stalled {
             self.note_change(now);
         }
         self.ticked = now;
@@ -171,6 +173,7 @@ impl Writers {
         {
             self.set_own(self.own.destination, Ability::Writing, now);
         }
+        was_stalled.then_some(now + SETTLING)
     }
 
     /// Handles the status of another member. One that is not in the view yet is asked when it gets there.
@@ -262,6 +265,11 @@ impl Writers {
             .count()
     }
 
+    /// Returns true if members may still disagree about the owners.
+    pub(super) fn is_settling(&self, now: Instant) -> bool {
+        now < self.changed + SETTLING
+    }
+
     /// Tells whether other members may write the series that this one writes. Two destinations may lead to the same
     /// series, for example while a new relabelling rule is rolled out.
     pub(super) fn writer(&self) -> Writer {
@@ -338,10 +346,10 @@ mod tests {
     fn others_may_write_after_a_stall_and_while_their_version_or_destination_differs() {
         let start = Instant::now();
         let mut writers = Writers::new("me".to_owned(), 7, start);
-        writers.handle_tick(start + STALL);
+        assert_eq!(writers.handle_tick(start + STALL), None);
         assert_eq!(writers.writer(), Writer::SingleSince(start + SETTLING));
         let now = start + 3 * STALL;
-        writers.handle_tick(now);
+        assert_eq!(writers.handle_tick(now), Some(now + SETTLING));
         assert_eq!(writers.writer(), Writer::SingleSince(now + SETTLING));
         writers.set_members(&[], 1, now);
         assert_eq!(writers.writer(), Writer::OneOfSeveral);

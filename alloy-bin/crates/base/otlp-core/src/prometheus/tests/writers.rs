@@ -102,3 +102,23 @@ fn a_single_agent_writes_no_zeros() {
         assert_eq!(add(&mut deltas, kind, (5, 6), single), [(6000, 6)]);
     }
 }
+
+#[test]
+fn a_total_starts_at_zero_again_if_another_member_may_have_copied_its_last_point() {
+    let (before, settled) = (Instant::now(), Instant::now() + Duration::from_secs(5));
+    let writer = Writer::SingleSince(settled);
+    for kind in KINDS {
+        let mut deltas = Deltas::default();
+        add(&mut deltas, kind, (0, 1), (writer, before));
+        deltas.expect_copies_until(settled);
+        for (interval, now, expected) in [
+            // A repeated message counts once.
+            ((0, 1), before, &[(1000, 3)][..]),
+            ((1, 2), settled, &[(1999, 0), (2000, 3)]),
+            ((2, 3), settled, &[(3000, 6)]),
+        ] {
+            let counts = add(&mut deltas, kind, interval, (writer, now));
+            assert_eq!(counts, expected, "{kind:?} {interval:?}");
+        }
+    }
+}

@@ -70,11 +70,9 @@ impl Member {
     }
 }
 
-#[tokio::test]
-async fn another_member_writes_for_an_owner_without_room_and_the_sender_learns_if_none_can() {
-    let stop = CancellationToken::new();
-    let one = Member::start("one", None, &stop).await;
-    let two = Member::start("two", Some(&one), &stop).await;
+async fn two_members(stop: &CancellationToken) -> [Member; 2] {
+    let one = Member::start("one", None, stop).await;
+    let two = Member::start("two", Some(&one), stop).await;
     let meeting = async {
         while !(one.knows_the_other() && two.knows_the_other()) {
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -83,6 +81,13 @@ async fn another_member_writes_for_an_owner_without_room_and_the_sender_learns_i
     tokio::time::timeout(Duration::from_secs(30), meeting)
         .await
         .expect("the members meet");
+    [one, two]
+}
+
+#[tokio::test]
+async fn another_member_writes_for_an_owner_without_room_and_the_sender_learns_if_none_can() {
+    let stop = CancellationToken::new();
+    let [one, two] = two_members(&stop).await;
     for member in [&one, &two] {
         let message = message(1);
         member.shared.consume(&message).await.expect("it is taken");
@@ -116,5 +121,22 @@ async fn another_member_writes_for_an_owner_without_room_and_the_sender_learns_i
         owner.shared.consume(&message(3)).await,
         Err(ConsumeError::Full { .. })
     ));
+    stop.cancel();
+}
+
+#[tokio::test]
+async fn a_resource_counts_as_moved_only_on_the_other_member_and_just_after_a_change() {
+    let (stop, before) = (CancellationToken::new(), Instant::now());
+    let members = two_members(&stop).await;
+    let later = Instant::now() + Duration::from_secs(3600);
+    let parts = alloy_otlp_core::group_otlp_metrics(&message(1), |resource| resource.lane);
+    assert_eq!(parts.len(), 2);
+    for (_, part) in &parts {
+        let count = |now| {
+            let has_moved = |member: &&Member| member.shared.has_moved(part, now);
+            members.iter().filter(has_moved).count()
+        };
+        assert_eq!([before, later].map(count), [1, 0]);
+    }
     stop.cancel();
 }
