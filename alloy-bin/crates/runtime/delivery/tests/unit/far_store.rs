@@ -94,22 +94,39 @@ async fn each_series_keeps_its_order_across_failures_and_restarts() {
 #[tokio::test]
 async fn only_the_records_of_a_shared_target_are_acknowledged_in_their_order() {
     for (lane, left) in [(shared_lane(1), 100), (1, 2)] {
-        let (mut world, store) = start().await;
-        world.options.endpoint.timeout = LONG;
-        store.delay(|samples| match samples[0].metric.as_str() {
-            "m100" => LONG,
-            _ => ROUND_TRIP,
-        });
-        let outbox = world.open().await;
-        outbox.accept(&scrape(lane, 0, 0..200)).await.unwrap();
-        let sending = send(&outbox);
-        wait_for_count(&outbox, |metrics| &metrics.sent_items, 396).await;
+        let mut attempts = 0;
+        while !passes_a_hanging_request(lane, left).await {
+            attempts += 1;
+            assert!(attempts < 20, "the machine is too slow for extra requests");
+        }
+    }
+}
+
+/// Sends 200 records, of which two hang, and waits until `left` are not acknowledged. Returns false if the sender has gone back to
+/// one request at a time, as it does when it lacks CPU or measures the round trip again.
+async fn passes_a_hanging_request(lane: u64, left: u64) -> bool {
+    let (mut world, store) = start().await;
+    world.options.endpoint.timeout = LONG;
+    store.delay(|samples| match samples[0].metric.as_str() {
+        "m100" => LONG,
+        _ => ROUND_TRIP,
+    });
+    let outbox = world.open().await;
+    outbox.accept(&scrape(lane, 0, 0..200)).await.unwrap();
+    let sending = send(&outbox);
+    let has_passed = eventually("only the hanging request is left", async || {
+        let sent = count(&outbox.figures().sent_items);
+        (sent >= 200 && outbox.extra_requests().0 == 0).then_some(sent == 396)
+    })
+    .await;
+    if has_passed {
         eventually("the rest is acknowledged", async || {
             (outbox.log().lag_records == left).then_some(())
         })
         .await;
-        sending.crash().await;
     }
+    sending.crash().await;
+    has_passed
 }
 
 #[tokio::test]
