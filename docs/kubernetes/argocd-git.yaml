@@ -13,7 +13,7 @@ spec:
   sources:
     - repoURL: registry.example.com/charts
       chart: alloy
-      targetRevision: 0.6.0
+      targetRevision: 0.7.0
       helm:
         releaseName: alloy
         valueFiles: [$deploy/deploy/values.yaml]

@@ -12,7 +12,7 @@ spec:
   source:
     repoURL: registry.example.com/charts # without oci://
     chart: alloy
-    targetRevision: 0.6.0
+    targetRevision: 0.7.0
     helm:
       releaseName: alloy
       valuesObject:

@@ -54,7 +54,7 @@ spec:
   chart:
     spec:
       chart: alloy
-      version: ">=0.6.0 <1.0.0"
+      version: ">=0.7.0 <1.0.0"
       interval: 10m
       sourceRef:
         kind: HelmRepository

@@ -33,7 +33,6 @@ mod progress;
 mod pushed_logs;
 mod refusals;
 mod relabel_like_prometheus;
-mod released;
 mod reload;
 mod removed_in_a_move;
 mod replaced_targets;

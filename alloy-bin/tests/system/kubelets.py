@@ -113,5 +113,5 @@ if __name__ == "__main__":
         fetch=fetch,
         situation="rollouts",
         nodes="2",
-        released="4087e933",
+        released="b27927f5",
     )

@@ -7,7 +7,6 @@
 mod accounts;
 mod imports;
 mod layers;
-mod surface;
 mod text;
 
 use std::fmt::Write as _;

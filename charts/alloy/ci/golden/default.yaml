@@ -9,8 +9,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: alloy-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: alloy-0.7.0
 data:
   "config.alloy": |2
     logging {
@@ -29,8 +29,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: alloy-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: alloy-0.7.0
 spec:
   type: ClusterIP
   internalTrafficPolicy: Cluster
@@ -53,8 +53,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: alloy-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: alloy-0.7.0
 automountServiceAccountToken: false
 ---
 # Source: alloy/templates/tests/rollout.yaml
@@ -79,7 +79,7 @@ spec:
     - --expect=/etc/alloy
     - --insecure-skip-verify
     - --url=http://r-alloy.monitoring:12345
-    image: alloy:0.6.0
+    image: alloy:0.7.0
     imagePullPolicy: IfNotPresent
     name: doctor
     resources:
@@ -122,8 +122,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: r-alloy-validate
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: alloy-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: alloy-0.7.0
   annotations:
     helm.sh/hook: pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -140,8 +140,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: r-alloy-validate
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: alloy-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: alloy-0.7.0
   annotations:
     helm.sh/hook: pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -163,8 +163,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: r-alloy-validate
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: alloy-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: alloy-0.7.0
   annotations:
     helm.sh/hook: pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -206,7 +206,7 @@ spec:
           value: "true"
         - name: ALLOY_CLUSTER_LEAVE_TIMEOUT
           value: 75s
-        image: alloy:0.6.0
+        image: alloy:0.7.0
         imagePullPolicy: IfNotPresent
         name: alloy
         resources:
@@ -249,8 +249,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: alloy-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: alloy-0.7.0
 spec:
   minReadySeconds: 10
   revisionHistoryLimit: 10
@@ -281,7 +281,7 @@ spec:
       terminationGracePeriodSeconds: 90
       containers:
         - name: alloy
-          image: alloy:0.6.0
+          image: alloy:0.7.0
           imagePullPolicy: IfNotPresent
           args:
             - run

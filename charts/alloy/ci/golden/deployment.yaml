@@ -9,8 +9,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: alloy-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: alloy-0.7.0
 data:
   "config.alloy": |2
     logging {
@@ -29,8 +29,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: alloy-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: alloy-0.7.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -49,8 +49,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: alloy-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: alloy-0.7.0
 spec:
   type: ClusterIP
   internalTrafficPolicy: Cluster
@@ -73,8 +73,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: alloy-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: alloy-0.7.0
 automountServiceAccountToken: false
 ---
 # Source: alloy/templates/tests/rollout.yaml
@@ -99,7 +99,7 @@ spec:
     - --expect=/etc/alloy
     - --insecure-skip-verify
     - --url=http://r-alloy.monitoring:12345
-    image: alloy:0.6.0
+    image: alloy:0.7.0
     imagePullPolicy: IfNotPresent
     name: doctor
     resources:
@@ -142,8 +142,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: r-alloy-validate
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: alloy-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: alloy-0.7.0
   annotations:
     helm.sh/hook: pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -160,8 +160,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: r-alloy-validate
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: alloy-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: alloy-0.7.0
   annotations:
     helm.sh/hook: pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -183,8 +183,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: r-alloy-validate
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: alloy-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: alloy-0.7.0
   annotations:
     helm.sh/hook: pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -230,7 +230,7 @@ spec:
           value: "true"
         - name: ALLOY_CLUSTER_LEAVE_TIMEOUT
           value: 75s
-        image: alloy:0.6.0
+        image: alloy:0.7.0
         imagePullPolicy: IfNotPresent
         name: alloy
         resources:
@@ -273,8 +273,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: alloy-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: alloy-0.7.0
 spec:
   replicas: 1
   minReadySeconds: 10
@@ -306,7 +306,7 @@ spec:
       terminationGracePeriodSeconds: 90
       containers:
         - name: alloy
-          image: alloy:0.6.0
+          image: alloy:0.7.0
           imagePullPolicy: IfNotPresent
           args:
             - run

@@ -9,8 +9,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: alloy-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: alloy-0.7.0
 data:
   "config.alloy": |2
     logging {
@@ -28,8 +28,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: alloy-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: alloy-0.7.0
 data:
   members: "3"
 ---
@@ -43,8 +43,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: alloy-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: alloy-0.7.0
 spec:
   selector:
     matchLabels:
@@ -63,8 +63,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: alloy-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: alloy-0.7.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -92,8 +92,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: alloy-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: alloy-0.7.0
 spec:
   type: ClusterIP
   internalTrafficPolicy: Cluster
@@ -116,8 +116,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: alloy-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: alloy-0.7.0
 automountServiceAccountToken: false
 ---
 # Source: alloy/templates/tests/rollout.yaml
@@ -142,7 +142,7 @@ spec:
     - --expect=/etc/alloy
     - --insecure-skip-verify
     - --url=http://r-alloy.monitoring:12345
-    image: alloy:0.6.0
+    image: alloy:0.7.0
     imagePullPolicy: IfNotPresent
     name: doctor
     resources:
@@ -185,8 +185,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: r-alloy-validate
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: alloy-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: alloy-0.7.0
   annotations:
     helm.sh/hook: pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -203,8 +203,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: r-alloy-validate
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: alloy-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: alloy-0.7.0
   annotations:
     helm.sh/hook: pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -226,8 +226,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: r-alloy-validate
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: alloy-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: alloy-0.7.0
   annotations:
     helm.sh/hook: pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -275,7 +275,7 @@ spec:
           value: 10GiB
         - name: ALLOY_CLUSTER_LEAVE_TIMEOUT
           value: 75s
-        image: alloy:0.6.0
+        image: alloy:0.7.0
         imagePullPolicy: IfNotPresent
         name: alloy
         resources:
@@ -318,8 +318,8 @@ metadata:
     app.kubernetes.io/instance: r
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: alloy
-    app.kubernetes.io/version: 0.6.0
-    helm.sh/chart: alloy-0.6.0
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: alloy-0.7.0
 spec:
   replicas: 3
   serviceName: r-alloy-cluster
@@ -353,7 +353,7 @@ spec:
       terminationGracePeriodSeconds: 90
       containers:
         - name: alloy
-          image: alloy:0.6.0
+          image: alloy:0.7.0
           imagePullPolicy: IfNotPresent
           args:
             - run
