@@ -17,6 +17,7 @@ mod fallback;
 mod fan_out;
 mod fuzz_seeds;
 mod handover_only;
+mod header_values;
 mod http_block;
 mod leaving;
 mod limits;

@@ -49,6 +49,11 @@ const NEVER_IN: &[(&str, &[&str], &str)] = &[
         "stages are functions of a batch",
     ),
     (
+        "alloy-bin/crates/",
+        &["HeaderValue::from_str", "HeaderValue::try_from"],
+        "these refuse letters that Go's clients send; `HeaderValue::from_bytes` takes them",
+    ),
+    (
         "alloy-wal/src/",
         &["tokio", "std::env", "thread::spawn", "thread::Builder"],
         "the log starts nothing and reads no environment",

@@ -88,13 +88,18 @@ impl Decode for EndpointArguments {
                 "the queue is the WAL on disk, which max_bytes in the block wal limits",
             )],
         );
+        let tenant_id: Option<String> = body.optional("tenant_id", None);
+        let is_unfit = |name: &String| http::HeaderValue::from_bytes(name.as_bytes()).is_err();
+        if tenant_id.as_ref().is_some_and(is_unfit) {
+            body.error_at("tenant_id", "has characters that a header may not have");
+        }
         EndpointArguments {
             common: EndpointBlock::read(body, Duration::from_secs(10), true),
             batch_size: default_for_zero(body, "batch_size", ByteSize(1 << 20)),
             batch_wait: body.optional("batch_wait", Duration::from_secs(1)),
             retry: Retry::read(body),
             retry_limit: RetryLimit::read(body),
-            tenant_id: body.optional("tenant_id", None),
+            tenant_id,
         }
     }
 }
@@ -312,9 +317,7 @@ impl Endpoints {
     /// Returns the pieces of each route, and the number of lines that have to be dropped because a
     /// header cannot contain the name of their tenant.
     fn pieces(&self, batch: &LogBatch) -> (Vec<Piece>, u64) {
-        let is_name = |tenant: &str| {
-            tenant.len() <= Piece::TENANT_BYTES_MAX && http::HeaderValue::from_str(tenant).is_ok()
-        };
+        let is_name = |tenant| Piece::tenant_header(tenant).is_some();
         let mut pieces = Vec::new();
         let mut homeless = 0;
         for route in self.routes.of(batch) {
@@ -456,7 +459,8 @@ mod tests {
         let all = [
             ("", ["1"]),
             ("t", ["2"]),
-            ("u", ["3"]),
+            ("ü", ["3"]),
+            (" ", ["7"]),
             ("t", ["4"]),
             ("line\nend", ["5"]),
             (&long, ["6"]),
@@ -473,8 +477,8 @@ mod tests {
             .iter()
             .map(|piece| (piece.tenant.as_deref(), piece.items))
             .collect();
-        assert_eq!(seen, [(None, 1), (Some("t"), 2), (Some("u"), 1)]);
-        assert_eq!(homeless, 2);
+        assert_eq!(seen, [(None, 1), (Some("t"), 2), (Some("ü"), 1)]);
+        assert_eq!(homeless, 3);
         assert_eq!(pieces[0].newest_ms, 5);
     }
 }

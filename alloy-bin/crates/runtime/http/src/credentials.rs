@@ -144,7 +144,7 @@ pub(super) fn basic(user: &str, password: &str) -> anyhow::Result<HeaderValue> {
 }
 
 pub(super) fn sensitive(text: &str) -> anyhow::Result<HeaderValue> {
-    let mut value = HeaderValue::from_str(text)
+    let mut value = HeaderValue::from_bytes(text.as_bytes())
         .context("credentials with characters that a header may not have")?;
     value.set_sensitive(true);
     Ok(value)

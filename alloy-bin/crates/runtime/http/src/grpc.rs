@@ -60,7 +60,7 @@ pub fn set_timeout(request: &mut Request<Bytes>, timeout: Duration) {
         millis @ ..=NUMBER_MAX => format!("{}m", millis.max(1)),
         millis => format!("{}S", (millis / 1000).min(NUMBER_MAX)),
     };
-    if let Ok(value) = HeaderValue::try_from(text) {
+    if let Ok(value) = HeaderValue::from_bytes(text.as_bytes()) {
         request.headers_mut().insert("grpc-timeout", value);
     }
 }

@@ -353,7 +353,7 @@ impl Credentials {
         let oauth2 = body
             .block("oauth2")
             .map(|options| Credentials::OAuth2(Box::new(options)));
-        let bearer = text_or_file(body, "bearer_token", "bearer_token_file").map(|text| {
+        let bearer = token_or_file(body, "bearer_token", "bearer_token_file").map(|text| {
             Credentials::Typed {
                 kind: "Bearer".to_owned(),
                 text,
@@ -403,6 +403,9 @@ impl Decode for Authorization {
         } else {
             kind
         };
+        if sensitive(&kind).is_err() {
+            body.error_at("type", "has characters that a header may not have");
+        }
         if kind.eq_ignore_ascii_case("basic") {
             body.error_at(
                 "type",
@@ -411,7 +414,7 @@ impl Decode for Authorization {
         }
         Authorization {
             kind,
-            text: text_or_file(body, "credentials", "credentials_file").unwrap_or_default(),
+            text: token_or_file(body, "credentials", "credentials_file").unwrap_or_default(),
         }
     }
 }
@@ -548,6 +551,18 @@ fn text_or_file(body: &mut Body<'_>, given: &str, file: &str) -> Option<Text> {
         .or_else(|| path.map(|path| Text::File(path.into())))
 }
 
+/// Reads a text that goes into a header as it is.
+fn token_or_file(body: &mut Body<'_>, given: &str, file: &str) -> Option<Text> {
+    let text = text_or_file(body, given, file);
+    if let Some(Text::Given(token)) = &text
+        && sensitive(token.expose()).is_err()
+    {
+        let reason = "has characters that a header may not have, such as a line break";
+        body.error_at(given, format!("{reason}; {file} removes one at the end"));
+    }
+    text
+}
+
 fn secret(body: &mut Body<'_>, name: &str) -> Option<Secret> {
     body.optional(name, None)
         .filter(|secret: &Secret| !secret.is_empty())
@@ -599,7 +614,7 @@ fn headers(body: &mut Body<'_>, attribute: &str, reserved: &[&str]) -> HeaderMap
             );
         }
         for value in values {
-            match HeaderValue::from_str(value.expose()) {
+            match HeaderValue::from_bytes(value.expose().as_bytes()) {
                 Ok(mut value) => {
                     value.set_sensitive(true);
                     headers.append(parsed.clone(), value);

@@ -43,7 +43,7 @@ impl Decode for PolledUrl {
         for (name, value) in body.optional("headers", BTreeMap::<String, Secret>::new()) {
             match (
                 HeaderName::from_bytes(name.as_bytes()),
-                HeaderValue::from_str(value.expose()),
+                HeaderValue::from_bytes(value.expose().as_bytes()),
             ) {
                 (Ok(name), Ok(mut value)) => {
                     value.set_sensitive(true);

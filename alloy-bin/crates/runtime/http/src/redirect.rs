@@ -56,7 +56,7 @@ pub(super) fn location<'r>(response: &'r Response<Incoming>, method: &Method) ->
     if !repeated && !to_read {
         return None;
     }
-    response.headers().get(header::LOCATION)?.to_str().ok()
+    str::from_utf8(response.headers().get(header::LOCATION)?.as_bytes()).ok()
 }
 
 /// Resolves a location relative to the URL of the request. `../` is not resolved: servers that

@@ -284,8 +284,8 @@ fn addressed(
     let uri = request.uri();
     let host = uri.host().context("the URL has no host")?;
     let host = match uri.port_u16().filter(|port| *port != 80) {
-        Some(port) => HeaderValue::try_from(format!("{host}:{port}"))?,
-        None => HeaderValue::try_from(host)?,
+        Some(port) => HeaderValue::from_bytes(format!("{host}:{port}").as_bytes())?,
+        None => HeaderValue::from_bytes(host.as_bytes())?,
     };
     let path = uri
         .path_and_query()

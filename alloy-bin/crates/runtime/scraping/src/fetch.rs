@@ -276,9 +276,9 @@ fn headers(accept: &str, limits: &Limits) -> anyhow::Result<Vec<(HeaderName, Hea
         Compression::Gzip => "gzip",
         Compression::Identity => "identity",
     };
-    let timeout = HeaderValue::from_str(&limits.timeout.as_secs_f64().to_string())?;
+    let timeout = HeaderValue::from_bytes(limits.timeout.as_secs_f64().to_string().as_bytes())?;
     Ok(vec![
-        (header::ACCEPT, HeaderValue::from_str(accept)?),
+        (header::ACCEPT, HeaderValue::from_bytes(accept.as_bytes())?),
         (header::ACCEPT_ENCODING, HeaderValue::from_static(encoding)),
         (TIMEOUT_HEADER.clone(), timeout),
     ])

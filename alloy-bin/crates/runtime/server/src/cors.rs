@@ -88,7 +88,7 @@ impl Cors {
         }
         headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
         let mut list = |name: HeaderName, values: &[String]| {
-            if let Ok(value) = HeaderValue::from_str(&values.join(", "))
+            if let Ok(value) = HeaderValue::from_bytes(values.join(", ").as_bytes())
                 && !values.is_empty()
             {
                 headers.insert(name, value);

@@ -92,7 +92,7 @@ impl PathPrefix {
             .get(header::LOCATION)
             .and_then(|location| location.to_str().ok());
         if let Some(Ok(moved)) =
-            location.map(|path| HeaderValue::try_from(format!("{}{path}", self.0)))
+            location.map(|path| HeaderValue::from_bytes(format!("{}{path}", self.0).as_bytes()))
         {
             head.headers.insert(header::LOCATION, moved);
         }

@@ -127,7 +127,7 @@ impl Handler {
 
 /// Creates a header value that debug output does not show.
 pub fn sensitive(text: &str) -> Result<HeaderValue, String> {
-    let mut value = HeaderValue::from_str(text)
+    let mut value = HeaderValue::from_bytes(text.as_bytes())
         .map_err(|_| "has characters that a header may not have".to_owned())?;
     value.set_sensitive(true);
     Ok(value)

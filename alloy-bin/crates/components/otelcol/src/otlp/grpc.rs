@@ -238,7 +238,7 @@ fn failed(code: u32, why: &str, retry: Option<Duration>) -> Response<Reply> {
     headers.insert(GRPC_STATUS, HeaderValue::from(code));
     let mut put = |name, text: String| {
         // Both texts contain only ASCII characters now.
-        if let Ok(value) = HeaderValue::from_str(&text) {
+        if let Ok(value) = HeaderValue::from_bytes(text.as_bytes()) {
             headers.insert(name, value);
         }
     };

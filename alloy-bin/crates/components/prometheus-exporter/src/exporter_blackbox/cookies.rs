@@ -74,9 +74,7 @@ impl Cookies {
                 .filter(fits)
                 .any(|cookie| pair.split('=').next() == Some(&cookie.name))
         };
-        let configured = configured
-            .and_then(|header| header.to_str().ok())
-            .unwrap_or_default();
+        let configured = String::from_utf8_lossy(configured.map_or(b"", HeaderValue::as_bytes));
         let configured = configured
             .split(';')
             .map(str::trim)
@@ -85,7 +83,8 @@ impl Cookies {
         if pairs.is_empty() {
             None
         } else {
-            HeaderValue::from_str(&all.join("; ")).ok()
+            // Each part comes from a header, so the whole is a valid value.
+            HeaderValue::from_bytes(all.join("; ").as_bytes()).ok()
         }
     }
 }
@@ -135,6 +134,19 @@ impl Cookie {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_letter_with_an_accent_costs_no_cookie() {
+        let url = Url::parse("http://example.com/").unwrap();
+        let value = |text: &str| HeaderValue::from_bytes(text.as_bytes()).unwrap();
+        let set = ["session=1", "town=Malmö"].map(|text| (header::SET_COOKIE, value(text)));
+        let mut cookies = Cookies::default();
+        cookies.keep(&url, &HeaderMap::from_iter(set));
+        assert_eq!(
+            cookies.added_to(&url, Some(&value("own=é"))),
+            Some(value("own=é; session=1; town=Malmö"))
+        );
+    }
 
     #[test]
     fn a_cookie_comes_back_to_its_site_alone() {

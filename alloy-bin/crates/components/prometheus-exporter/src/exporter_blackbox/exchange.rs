@@ -156,7 +156,7 @@ impl Visit {
                 .insert(header::CONTENT_LENGTH, HeaderValue::from(0));
         }
         if !is_http2 {
-            let host = HeaderValue::from_str(&self.host).context("the header Host")?;
+            let host = HeaderValue::from_bytes(self.host.as_bytes()).context("the header Host")?;
             request.headers_mut().insert(header::HOST, host);
             request
                 .headers_mut()
@@ -238,7 +238,7 @@ async fn tunnel(
     *request.headers_mut() = headers.clone();
     request
         .headers_mut()
-        .insert(header::HOST, HeaderValue::from_str(to)?);
+        .insert(header::HOST, HeaderValue::from_bytes(to.as_bytes())?);
     if let Some(password) = proxy.basic_auth() {
         request
             .headers_mut()

@@ -109,7 +109,7 @@ async fn first(target: &str, http: &HttpProbe, hostname: Option<&str>) -> anyhow
         if name.eq_ignore_ascii_case("host") {
             host = Some(value.to_owned());
         } else {
-            let mut value = HeaderValue::from_str(value)?;
+            let mut value = HeaderValue::from_bytes(value.as_bytes())?;
             value.set_sensitive(true);
             headers.insert(HeaderName::from_bytes(name.as_bytes())?, value);
         }
@@ -160,7 +160,8 @@ fn take_credentials(url: &mut Url) -> Option<HeaderValue> {
         .and_then(|()| url.set_username(""))
         .ok()?;
     let pair: Vec<u8> = percent_encoding::percent_decode_str(&pair).collect();
-    let mut value = HeaderValue::try_from(format!("Basic {}", STANDARD.encode(pair))).ok()?;
+    let text = format!("Basic {}", STANDARD.encode(pair));
+    let mut value = HeaderValue::from_bytes(text.as_bytes()).expect("base64 fits into a header");
     value.set_sensitive(true);
     Some(value)
 }

@@ -230,7 +230,7 @@ impl HttpProbe {
         for (name, value) in self.headers.iter().flatten() {
             HeaderName::from_bytes(name.as_bytes())
                 .map_err(|_| format!("http.headers: {name:?} is not a header's name"))?;
-            HeaderValue::from_str(value.as_deref().unwrap_or_default()).map_err(|_| {
+            HeaderValue::from_bytes(value.as_deref().unwrap_or_default().as_bytes()).map_err(|_| {
                 format!(
                     "http.headers: the value of {name:?} has characters that a header may not have"
                 )

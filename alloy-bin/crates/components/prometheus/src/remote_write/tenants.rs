@@ -175,7 +175,7 @@ impl Tenants {
 
 /// Returns true if a header carries this name unchanged. A server would remove blanks around it, and so choose another tenant.
 pub(super) fn is_valid(tenant: &str) -> bool {
-    tenant.len() <= Piece::TENANT_BYTES_MAX
+    Piece::tenant_header(tenant).is_some()
         && tenant.trim() == tenant
         && !tenant.contains(char::is_control)
 }

@@ -211,11 +211,8 @@ fn compression(headers: &HeaderMap) -> Result<Compression, Refusal> {
 }
 
 fn text(headers: &HeaderMap, name: HeaderName) -> String {
-    headers
-        .get(name)
-        .and_then(|value| value.to_str().ok())
-        .unwrap_or_default()
-        .to_owned()
+    let value = headers.get(name).map(|value| value.as_bytes());
+    String::from_utf8_lossy(value.unwrap_or_default()).into_owned()
 }
 
 /// Returns an error of the Connect protocol. Its clients decide by the code whether they retry.

@@ -27,6 +27,16 @@ type Row = (&'static [u16], &'static [&'static str], Meaning);
 const SERVER_ERRORS: &[u16] = &[500, 502, 503, 504];
 /// The HA trackers of Mimir and Cortex accept and drop the samples of all replicas but one. Older versions write "mach".
 const OTHER_REPLICA: &[&str] = &["replicas did not match", "replicas did not mach"];
+/// The IDs of Mimir's errors about exemplars and metadata begin like this, after `err-mimir-`.
+#[rustfmt::skip]
+const MIMIR_EXTRAS: &[&str] = &["exemplar-", "metadata-", "max-metadata-", "metric-name-too-long", "help-too-long", "unit-too-long"];
+/// The lines about exemplars in an answer of Prometheus to remote write 2.0 begin like this. The last one is about
+/// exemplars that are sent without a sample.
+const PROMETHEUS_EXTRAS: &[&str] = &[
+    "out of order exemplar for series",
+    "parsing exemplar for series",
+    "TimeSeries must contain at least one sample",
+];
 
 #[rustfmt::skip]
 const ROWS: &[Row] = &[
@@ -43,14 +53,14 @@ const ROWS: &[Row] = &[
     (&[400], &["err-mimir-distributor-max-"], Split(TooLarge)),
     (&[400], &["err-mimir-tenant-too-many-ha-clusters"], Split(Invalid)),
     (&[400], &["err-mimir-max-series-per-"], Partial(StreamLimit, at_least_one)),
-    (&[400], &["err-mimir-exemplar-", "err-mimir-max-metadata-", "err-mimir-metadata-"], Partial(Invalid, maybe_none)),
-    (&[400, 422], &["err-mimir-"], Partial(Invalid, at_least_one)),
+    (&[400, 422], &["err-mimir-"], Partial(Invalid, named_by_mimir)),
     (&[429, 529], &["ingestion burst size limit"], Split(TooLarge)),
 
     // Cortex: `pkg/ingester/{ingester,limiter}.go`, `pkg/util/validation/errors.go`. It stores the valid series, and
     // reports the first error.
     (&[400], &["series limit of "], Partial(StreamLimit, at_least_one)),
-    (&[400], &["metadata limit of "], Partial(Invalid, maybe_none)),
+    (&[400], &["metadata limit of ", "metadata missing metric name", "metadata '*' value too long"], Partial(Invalid, maybe_none)),
+    (&[400], &["}, exemplar={", "exemplar missing labels,", "exemplar missing timestamp,", "exemplar combined labelset"], Partial(Invalid, maybe_none)),
     (&[400], &[". timestamp=", " metric: \"", "sample invalid ", "series has too many labels"], Partial(Invalid, at_least_one)),
 
     // Thanos: `pkg/receive/{writer,handler}.go`. It stores all samples without a conflict. At its limit of series it refuses
@@ -118,6 +128,16 @@ pub(crate) fn names_other_replica(text: &str) -> bool {
     OTHER_REPLICA.iter().any(|phrase| text.contains(phrase))
 }
 
+/// Returns the lines of an answer to remote write 2.0 that are not about exemplars. Prometheus writes one for each error.
+pub(crate) fn without_exemplar_errors(text: &str) -> String {
+    // The last line of a long answer is cut off.
+    let is_cut = text.len() >= ANSWER_BYTES;
+    let whole = text.rsplit_once('\n').filter(|_| is_cut);
+    let lines = whole.map_or(text, |(whole, _)| whole).lines();
+    let is_other = |line: &&str| !PROMETHEUS_EXTRAS.iter().any(|one| line.starts_with(one));
+    Vec::from_iter(lines.filter(is_other)).join("\n")
+}
+
 fn all_items(_: &str) -> Count {
     Count::Exactly(u64::MAX)
 }
@@ -129,6 +149,13 @@ fn at_least_one(_: &str) -> Count {
 /// The first error is not about a sample, and hides all others.
 fn maybe_none(_: &str) -> Count {
     Count::AtLeast(0)
+}
+
+/// Reads the IDs of Mimir's errors.
+fn named_by_mimir(text: &str) -> Count {
+    let is_about_a_sample = |id: &str| !MIMIR_EXTRAS.iter().any(|extra| id.starts_with(extra));
+    let mut ids = text.split("err-mimir-").skip(1);
+    Count::AtLeast(ids.any(is_about_a_sample).into())
 }
 
 /// Reads `3 series were rejected from this request of a total of 10`.
@@ -319,6 +346,35 @@ mod tests {
             "Maximum active series limit exceeded (5000/5000)",
             StreamLimit,
             AtLeast(1),
+        );
+    }
+
+    #[test]
+    fn an_error_about_an_exemplar_or_metadata_names_no_sample() {
+        let check = |text: &str, named| {
+            let verdict = Verdict::of(StatusCode::BAD_REQUEST, text);
+            assert!(
+                matches!(verdict, Verdict::Partial(_, count) if count == AtLeast(named)),
+                "{text}"
+            );
+        };
+        for text in [
+            "(err-mimir-exemplar-too-far-in-past)",
+            "(err-mimir-unit-too-long)",
+            "(err-mimir-max-metadata-per-user)",
+            "user=a: err: out of order exemplar. timestamp=2026, series={a=\"b\"}, exemplar={c=\"d\"}",
+            "exemplar missing labels, timestamp: 1000 series: {a=\"b\"} labels: {}",
+            "metadata 'HELP' value too long: \"a\" metric \"b\"",
+        ] {
+            check(text, 0);
+        }
+        check(
+            "(err-mimir-exemplar-labels-missing); (err-mimir-sample-out-of-order)",
+            1,
+        );
+        check(
+            "user=a: err: out of bounds. timestamp=2026, series={a=\"b\", exemplar=\"c\"}",
+            1,
         );
     }
 

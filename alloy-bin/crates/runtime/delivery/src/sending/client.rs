@@ -1,11 +1,11 @@
 //! Sends one POST and interprets its answer.
 
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, header};
+use http::{HeaderName, Method, Request, Response, StatusCode, header};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper_util::client::legacy::connect::capture_connection;
@@ -16,14 +16,15 @@ use super::endpoint_status::EndpointStatus;
 use super::extra_requests::ExtraRequests;
 use super::request_size::RequestSize;
 use super::routes::Routes;
-use crate::Rejection;
 use crate::refusals::answer::{ANSWER_BYTES, Count, Obstacle, Verdict, is_success};
+use crate::refusals::known_answers::without_exemplar_errors;
 use crate::refusals::wrong_url::wrong_url;
 #[cfg(feature = "otelcol")]
 use crate::settings::options::Dialect;
 use crate::settings::options::{Endpoint, NewerForm, OnTooManyRequests, Options};
 use crate::wal::refused::Store;
 use crate::wal::set_aside::SetAside;
+use crate::{Piece, Rejection};
 use alloy_cluster::timeouts::ANSWER_TIMEOUT;
 use alloy_formats::telemetry::Work;
 use alloy_http::{Failure, HttpClient, is_redirected};
@@ -148,6 +149,7 @@ pub(crate) struct Client {
     pub(crate) store: Arc<Store>,
     /// Items that count as sent, although the endpoint may have refused them.
     pub(crate) uncertain_items: AtomicU64,
+    has_refused_extras: AtomicBool,
 }
 
 impl Client {
@@ -165,6 +167,7 @@ impl Client {
             skip: watch::Sender::default(),
             store: Arc::new(store),
             uncertain_items: Default::default(),
+            has_refused_extras: AtomicBool::new(false),
         }
     }
 
@@ -202,8 +205,13 @@ impl Client {
         if self.endpoint.dialect != Dialect::Push {
             super::otlp::prepare(&self.endpoint, &mut request);
         }
-        if let Some(tenant) = tenant.and_then(|tenant| HeaderValue::from_str(tenant).ok()) {
-            request.headers_mut().insert(TENANT, tenant);
+        if let Some(tenant) = tenant {
+            // IMPORTANT: without the header, the data would be stored for the endpoint's own tenant.
+            let Some(value) = Piece::tenant_header(tenant) else {
+                let why = "a header cannot carry the name of the tenant".to_owned();
+                return Posted::of(Verdict::Split(Rejection::Tenant), why, None, None);
+            };
+            request.headers_mut().insert(TENANT, value);
         }
         let mut work = (!self.endpoint.takes_spans).then(|| Work::begin("deliver"));
         if let Some(work) = &mut work {
@@ -306,6 +314,20 @@ impl Client {
                 },
             };
         }
+        let mut text = String::from_utf8_lossy(&text).into_owned();
+        if status == StatusCode::BAD_REQUEST && written.is_some() && !text.trim().is_empty() {
+            let others = without_exemplar_errors(&text);
+            if others.trim().is_empty() {
+                self.note_refused_extras(&shown(text.as_bytes()));
+                // The header still shows samples that are refused in a part of the text that was not read.
+                return Posted::Taken {
+                    written,
+                    rejected: None,
+                };
+            }
+            text = others;
+        }
+        let text = text.into_bytes();
         let mut why = match status.canonical_reason() {
             Some(_) => format!("status {status}: {}", shown(&text)),
             None => format!("status {}: {}", status.as_u16(), shown(&text)),
@@ -327,6 +349,18 @@ impl Client {
             };
         }
         Posted::of(verdict, why, after, written)
+    }
+
+    /// Logs the first answer that refuses only exemplars or metadata. SDKs repeat old exemplars, so such answers recur.
+    pub(super) fn note_refused_extras(&self, why: &str) {
+        if !self.has_refused_extras.swap(true, Ordering::Relaxed) {
+            tracing::warn!(
+                problem = false,
+                endpoint = self.endpoint.name,
+                why,
+                "endpoint refuses some exemplars or metadata; this is logged once"
+            );
+        }
     }
 }
 

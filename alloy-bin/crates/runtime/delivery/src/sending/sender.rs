@@ -122,7 +122,8 @@ impl Sender {
 
     /// Returns the tenant of records that name none.
     pub(crate) fn tenant(&self) -> Option<&str> {
-        self.options.endpoint.headers.get(TENANT)?.to_str().ok()
+        // The value was made of a text. `HeaderValue::to_str` would refuse all but ASCII.
+        str::from_utf8(self.options.endpoint.headers.get(TENANT)?.as_bytes()).ok()
     }
 
     pub(crate) fn endpoint_status(&self) -> &EndpointStatus {

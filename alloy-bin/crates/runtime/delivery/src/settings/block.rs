@@ -140,7 +140,7 @@ impl EndpointBlock {
                     "the header {name} is set by the protocol and cannot be changed"
                 ));
             }
-            let mut value = HeaderValue::from_str(value.expose()).map_err(|_| {
+            let mut value = HeaderValue::from_bytes(value.expose().as_bytes()).map_err(|_| {
                 format!("the value of header {name} has characters that a header may not have")
             })?;
             value.set_sensitive(true);
@@ -161,7 +161,8 @@ impl EndpointBlock {
     ) -> anyhow::Result<Options> {
         let mut headers = self.header_map().map_err(anyhow::Error::msg)?;
         for (name, value) in fixed {
-            headers.insert(HeaderName::from_static(name), HeaderValue::from_str(value)?);
+            let value = HeaderValue::from_bytes(value.as_bytes())?;
+            headers.insert(HeaderName::from_static(name), value);
         }
         let name = self.display_name();
         let url = self.uri().map_err(anyhow::Error::msg)?;

@@ -90,6 +90,14 @@ impl Piece {
     /// The longest name of a tenant: Loki takes at most 150 characters.
     pub const TENANT_BYTES_MAX: usize = 150;
 
+    /// Returns the header value that names a tenant. `None`: the name is too long, has a control character, or is blank.
+    /// Servers read a blank value as no tenant.
+    pub fn tenant_header(name: &str) -> Option<http::HeaderValue> {
+        let fits = name.len() <= Piece::TENANT_BYTES_MAX && !name.trim_ascii().is_empty();
+        let value = http::HeaderValue::from_bytes(name.as_bytes());
+        value.ok().filter(|_| fits)
+    }
+
     /// Encodes the piece as a record.
     pub(crate) fn encode(&self, refers: Refers) -> Vec<u8> {
         self.encode_with(refers, None)

@@ -257,6 +257,40 @@ async fn a_header_that_counts_all_samples_does_not_override_an_error() {
     }
 }
 
+/// The texts are those of Prometheus 3. The request has two samples.
+#[tokio::test]
+async fn an_error_about_an_exemplar_refuses_no_sample() {
+    const OLD: &str = "out of order exemplar for series {a=\"b\"}\n";
+    const ALONE: &str =
+        "TimeSeries must contain at least one sample or histogram for series {a=\"b\"}\n";
+    const SAMPLE: &str = "duplicate sample for timestamp for series {a=\"b\"}\n";
+    let too_long_to_read = OLD.repeat(1000);
+    for (text, written, refused) in [
+        (OLD.to_owned(), 2, 0),
+        (format!("{OLD}{ALONE}"), 2, 0),
+        (too_long_to_read.clone(), 2, 0),
+        ("(err-mimir-exemplar-labels-missing)".to_owned(), 2, 0),
+        (format!("{OLD}{SAMPLE}"), 1, 1),
+        (format!("{too_long_to_read}{SAMPLE}"), 1, 1),
+    ] {
+        let mut world = world().await;
+        let store = super::store::Store::of(&mut world).await;
+        store.answer_with_written(400, text.clone().leak(), written);
+        let outbox = world.open().await;
+        accept_newer(&outbox, 0..1).await;
+        let sending = send(&outbox);
+        bounded(outbox.flush(LONG)).await;
+        sending.stop().await;
+        let figures = outbox.figures();
+        let counts = [&figures.sent_items, &figures.rejected_items].map(count);
+        assert_eq!(
+            (counts, store.requests()),
+            ([2 - refused, refused], 1),
+            "{text}"
+        );
+    }
+}
+
 /// If the receiver reports that it has written nothing, the request is split as in version 1.0.
 #[tokio::test]
 async fn a_record_of_2_0_is_taken_apart_where_nothing_of_it_was_written() {

@@ -188,7 +188,7 @@ impl Handler for Shared {
         let tenant = request
             .headers()
             .get("x-scope-orgid")
-            .map_or("", |name| name.to_str().unwrap())
+            .map_or("", |name| str::from_utf8(name.as_bytes()).unwrap())
             .to_owned();
         let body = request
             .into_body()

@@ -217,3 +217,21 @@ async fn a_failing_tenant_leaves_a_shared_file_only_if_it_would_stop_another_one
         store.assert_order();
     }
 }
+
+/// A record can come from another member, or from an older version, so the sender itself has to check its tenant.
+#[tokio::test]
+async fn a_record_never_goes_out_without_the_header_of_its_tenant() {
+    let (world, store) = world().await;
+    let outbox = world.open().await;
+    for (number, tenant) in (0..).zip(["zürich", "line\nend", " ", "bern"]) {
+        let piece = of(tenant, record("test", 1, number));
+        outbox.accept(&[piece]).await.unwrap();
+    }
+    let sending = send(&outbox);
+    bounded(outbox.flush(LONG)).await;
+    sending.stop().await;
+    let mut tenants = Vec::from_iter(store.stored().into_iter().map(|sample| sample.tenant));
+    tenants.sort();
+    assert_eq!(tenants, ["bern", "zürich"]);
+    assert_eq!(count(&outbox.figures().rejected_items), 2);
+}

@@ -41,7 +41,7 @@ pub(super) fn sign<B>(
     let time = now.strftime("%Y%m%dT%H%M%SZ").to_string();
     request
         .headers_mut()
-        .insert(DATE, HeaderValue::from_str(&time)?);
+        .insert(DATE, HeaderValue::from_bytes(time.as_bytes())?);
     if let Some(token) = &keys.token {
         request
             .headers_mut()
@@ -96,8 +96,7 @@ fn canonical_headers<B>(request: &Request<B>) -> anyhow::Result<(String, String)
         let values = request.headers().get_all(name).iter();
         let values: Vec<String> = values
             .map(|value| {
-                let value = value
-                    .to_str()
+                let value = str::from_utf8(value.as_bytes())
                     .with_context(|| format!("the header {name} cannot be signed"))?;
                 Ok(value.split_ascii_whitespace().collect::<Vec<_>>().join(" "))
             })

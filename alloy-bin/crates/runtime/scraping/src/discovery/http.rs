@@ -80,7 +80,8 @@ pub fn listing(arguments: Arguments, changed: impl Fn() + Send + 'static) -> Lis
 async fn ask(client: &HttpClient, arguments: &Arguments) -> anyhow::Result<Vec<Target>> {
     let mut request = Request::new(Bytes::new());
     *request.uri_mut() = arguments.url.clone();
-    let interval = HeaderValue::from_str(&arguments.refresh_interval.as_secs_f64().to_string())?;
+    let seconds = arguments.refresh_interval.as_secs_f64().to_string();
+    let interval = HeaderValue::from_bytes(seconds.as_bytes())?;
     request
         .headers_mut()
         .insert("x-prometheus-refresh-interval-seconds", interval);

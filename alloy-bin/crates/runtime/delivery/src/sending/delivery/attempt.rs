@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::{Closing, Delivery, Failure, Refused, Sent, items};
 use crate::Rejection;
 use crate::metrics::add;
-use crate::refusals::answer::Obstacle;
+use crate::refusals::answer::{Count, Obstacle};
 use crate::refusals::known_answers::names_other_replica;
 use crate::sending::client::{Posted, Rejected};
 use crate::sending::lane::{Lane, Pending};
@@ -220,6 +220,14 @@ impl Delivery {
         };
         add(&self.client.uncertain_items, uncertain);
         let refusal = match rejected {
+            Some(Rejected {
+                count: Count::AtLeast(0),
+                why,
+                ..
+            }) => {
+                self.client.note_refused_extras(&why);
+                None
+            }
             Some(Rejected { reason, why, .. }) if uncertain > 0 => {
                 Some((reason, format!("{why} (perhaps {uncertain} more items)")))
             }
