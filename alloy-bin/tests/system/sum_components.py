@@ -28,7 +28,7 @@ CONFIG = f"""
 discovery.file "pods" {{ files = ["{FOLDER}/pods.json"] }}
 prometheus.scrape "all" {{ targets = discovery.file.pods.targets; {RULES} }}
 {STORE.component}"""
-REQUESTS = {200: 5000}
+REQUESTS, CREATED = {200: 5000}, {}
 SESSIONS = itertools.count()
 
 
@@ -38,6 +38,8 @@ class Pages(Quiet):
         lines = ["# TYPE requests_total counter"]
         for team, (code, count) in itertools.product("ab", list(REQUESTS.items())):
             lines.append(f'requests_total{{kind="{kind}",team="{team}",code="{code}"}} {count}')
+        for team, (code, at) in itertools.product("ab", list(CREATED.items())):
+            lines.append(f'requests_created{{kind="{kind}",team="{team}",code="{code}"}} {at}')
         lines += [f'seconds_max{{kind="{kind}",path="{path}"}} {path}' for path in (2, 3)]
         lines += [f'session{{kind="{kind}",id="{next(SESSIONS)}"}} 1' for _ in range(20)]
         self.answer(200, ("\n".join(lines) + "\n").encode())
@@ -116,9 +118,11 @@ def test():
     start(STORE, agent)
     await_increases("each tenant has its sum, and old counters cause no jump", 200, 0)
     wait_until("each page has a maximum", lambda: len(by_kind("seconds_max")) == len(KINDS))
-    REQUESTS.update({200: 5100, 500: 3})
+    CREATED[500] = time.time()
+    REQUESTS.update({200: 5100, 404: 8, 500: 3})
     await_increases("a page that two jobs list counts once, at the shorter interval", 200, 100)
-    await_increases("the first errors count", 500, 3)
+    await_increases("a counter that was just created counts from zero", 500, 3)
+    await_increases("a counter without a time of creation causes no jump", 404, 0)
     if by_kind("seconds_max") != dict.fromkeys(KINDS, 3):
         fail(f"the maxima are {by_kind('seconds_max')}")
     billed = by_kind("count by (kind) (count_over_time(session[10m]))")

@@ -336,6 +336,7 @@ impl<'b> Scanner<'b> {
             value,
             timestamp_ms,
             extras,
+            created_ms: None,
             has_quoted_names,
             text,
         }));

@@ -209,6 +209,8 @@ impl<'b> Family<'b> {
                 names,
                 timestamp_ms,
                 unread: Some(message),
+                value: metric.value,
+                created_ms: None,
                 labels,
                 sink,
             };
@@ -288,6 +290,10 @@ struct Giver<'f, 'b> {
     timestamp_ms: Option<i64>,
     /// The metric's message, until its labels are needed.
     unread: Option<&'b [u8]>,
+    /// See [`Metric::value`].
+    value: &'b [u8],
+    /// The time of creation, which is read with the labels.
+    created_ms: Option<i64>,
     labels: &'f mut Vec<LabelPair<'b>>,
     sink: &'f mut dyn PageSink<'b>,
 }
@@ -420,6 +426,7 @@ impl<'b> Giver<'_, 'b> {
             labels,
             value,
             timestamp_ms,
+            created_ms: self.created_ms,
             extras,
             has_quoted_names,
             text,
@@ -434,6 +441,7 @@ impl<'b> Giver<'_, 'b> {
         let Some(message) = self.unread.take() else {
             return Ok(());
         };
+        self.created_ms = created_ms(self.value, self.family.metric_type);
         self.labels.clear();
         for field in Fields::of(message) {
             if let (metric::LABEL, field) = field? {
@@ -450,6 +458,19 @@ enum Name {
     Count,
     Sum,
     Bucket,
+}
+
+/// Returns the time of creation in a counter, a summary or a histogram, unless it is missing or damaged.
+fn created_ms(message: &[u8], metric_type: MetricType) -> Option<i64> {
+    let wanted = match metric_type {
+        MetricType::Counter => counter::CREATED_TIMESTAMP,
+        MetricType::Summary => summary::CREATED_TIMESTAMP,
+        MetricType::Histogram => crate::proto::exposition::histogram::CREATED_TIMESTAMP,
+        _ => return None,
+    };
+    let mut fields = Fields::of(message).map_while(Result::ok);
+    let (_, field) = fields.find(|(number, _)| *number == wanted)?;
+    timestamp(field).ok()
 }
 
 fn with_exemplars(exemplars: Vec<Exemplar>) -> Box<Extras> {

@@ -42,6 +42,8 @@ pub struct Series<'s, 'b> {
     pub value: f64,
     /// Milliseconds since the Unix epoch, if the line has a timestamp.
     pub timestamp_ms: Option<i64>,
+    /// The time at which the series was created, if the page is protobuf and has one.
+    pub created_ms: Option<i64>,
     /// Exemplars or a native histogram. The box keeps the struct small for most samples, which have
     /// neither.
     pub extras: Option<Box<Extras>>,

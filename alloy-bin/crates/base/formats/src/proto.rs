@@ -39,13 +39,13 @@ pub(crate) mod exposition {
         pub metric { LABEL = 1, GAUGE = 2, COUNTER = 3, SUMMARY = 4, UNTYPED = 5, TIMESTAMP_MS = 6, HISTOGRAM = 7 }
         pub label_pair { NAME = 1, VALUE = 2 }
         /// `Gauge` and `Untyped` have their value in the same field.
-        pub counter { VALUE = 1, EXEMPLAR = 2 }
-        pub summary { SAMPLE_COUNT = 1, SAMPLE_SUM = 2, QUANTILE = 3 }
+        pub counter { VALUE = 1, EXEMPLAR = 2, CREATED_TIMESTAMP = 3 }
+        pub summary { SAMPLE_COUNT = 1, SAMPLE_SUM = 2, QUANTILE = 3, CREATED_TIMESTAMP = 4 }
         pub quantile { QUANTILE = 1, VALUE = 2 }
         pub histogram {
             SAMPLE_COUNT = 1, SAMPLE_SUM = 2, BUCKET = 3, SAMPLE_COUNT_FLOAT = 4, SCHEMA = 5, ZERO_THRESHOLD = 6,
             ZERO_COUNT = 7, ZERO_COUNT_FLOAT = 8, NEGATIVE_SPAN = 9, NEGATIVE_DELTA = 10, NEGATIVE_COUNT = 11,
-            POSITIVE_SPAN = 12, POSITIVE_DELTA = 13, POSITIVE_COUNT = 14, EXEMPLARS = 16,
+            POSITIVE_SPAN = 12, POSITIVE_DELTA = 13, POSITIVE_COUNT = 14, CREATED_TIMESTAMP = 15, EXEMPLARS = 16,
         }
         pub bucket { CUMULATIVE_COUNT = 1, UPPER_BOUND = 2, EXEMPLAR = 3, CUMULATIVE_COUNT_FLOAT = 4 }
         pub bucket_span { OFFSET = 1, LENGTH = 2 }

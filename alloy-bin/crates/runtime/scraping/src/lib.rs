@@ -84,7 +84,6 @@ pub mod internal {
     pub use crate::merged_targets::MergedTargets;
     pub use crate::reducer::{
         Arrival, BatchKind, Reducer, ScrapeResult, Start, StateDetail, TargetReducer,
-        is_exporter_info,
     };
     pub use crate::scraper::grouping::Grouping;
     pub use crate::scraper::job_targets::JobTargets;

@@ -6,10 +6,12 @@
 //! | `line.rs` | the hash that recognizes a series, and its text |
 //! | `known_lines.rs` | the samples of known series |
 //! | `new_series.rs` | the other series, each of them once |
+//! | `creations.rs` | the times at which new series were created |
 //! | `exemplars.rs` | each exemplar once |
 //! | `metadata.rs` | type, help and unit, which similar targets share |
 //! | `renames.rs` | the names that rules have given to metrics |
 
+mod creations;
 mod exemplars;
 mod known_lines;
 mod line;
@@ -36,7 +38,7 @@ use super::shape::Shapes;
 use super::target_labels::TargetLabels;
 use alloy_formats::telemetry::{Metadata, SampleBatch};
 use alloy_formats::{
-    Format, Item, PageSink, ParseError, ProtobufError, ProtobufParser, TextFormat, TextParser,
+    ByHash, Format, Item, PageSink, ParseError, ProtobufError, ProtobufParser, TextFormat, TextParser,
     parse_text,
 };
 
@@ -110,8 +112,6 @@ pub(super) struct Counts {
     pub(super) repeated: usize,
     /// The age of the newest sample that has its own timestamp.
     pub(super) least_age_ms: Option<i64>,
-    /// True if relabeling has dropped a new series that shows an exporter.
-    pub(super) drops_exporter_info: bool,
 }
 
 /// The parameters for reading a page.
@@ -141,6 +141,8 @@ pub(super) struct Found {
     pub(super) metadata: Option<Arc<Vec<Metadata>>>,
     pub(super) exemplars: Exemplars,
     pub(super) renames: Renames,
+    /// The times of creation of the new series, by their fingerprints.
+    pub(super) created_ms: ByHash<i64>,
 }
 
 impl Reading<'_> {
@@ -181,6 +183,7 @@ impl Reading<'_> {
                     exemplars,
                     statements,
                     renamed,
+                    creations,
                     ..
                 } = reader;
                 let renames = renames.with(renamed);
@@ -195,6 +198,7 @@ impl Reading<'_> {
                     metadata: metadata.transpose()?,
                     exemplars,
                     renames,
+                    created_ms: creations.finish(),
                 });
             }
             drop(reader);

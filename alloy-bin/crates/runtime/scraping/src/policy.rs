@@ -51,6 +51,8 @@ pub struct Policy {
     /// True if the type, help text and unit of metric families are passed on with the samples
     /// (`honor_metadata`).
     pub metadata: bool,
+    /// True if the times at which series were created are read. Sums need them.
+    pub creations: bool,
     /// Maximum number of buckets of a native histogram (`native_histogram_bucket_limit`).
     pub bucket_limit: usize,
     /// The finest schema of a native histogram (`native_histogram_min_bucket_factor`).
@@ -75,6 +77,7 @@ impl Default for Policy {
             tracks_timestamps: false,
             histograms: Histograms::Classic,
             metadata: false,
+            creations: false,
             bucket_limit: 0,
             schema_max: NativeHistogram::schema_of(0.0),
             sample_limit: 0,

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use alloy_formats::ByHash;
 use alloy_formats::telemetry::SampleBatch;
 
 use super::target_labels::TargetLabels;
@@ -33,7 +34,7 @@ pub trait TargetReducer: Send + Sync {
     fn check_room(&self, series: usize) -> anyhow::Result<()>;
 
     /// Returns the samples that are passed on. The batch consists of groups of series.
-    fn reduce(&mut self, batch: &SampleBatch, result: ScrapeResult) -> SampleBatch;
+    fn reduce(&mut self, batch: &SampleBatch, result: ScrapeResult<'_>) -> SampleBatch;
 
     /// Forgets the last values, because another member may have added the increases since.
     fn forget_values(&mut self);
@@ -72,11 +73,6 @@ pub struct Start<'a> {
 pub enum Arrival {
     /// No member has a state of the target.
     New,
-    /// No member has a state of the target, but one with other labels has had its URL.
-    Relabeled {
-        /// The time at which that target has ended, or at which this one has joined it.
-        since_ms: i64,
-    },
     /// The last run was on this member, with other settings.
     Restarted,
     /// The last owner has stopped in order, and no other has scraped the target since.
@@ -90,19 +86,13 @@ pub enum Arrival {
 /// The origin of a batch.
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
-pub struct ScrapeResult {
+pub struct ScrapeResult<'a> {
     /// The time of samples that have none of their own.
     pub time_ms: i64,
     /// The reason for the batch.
     pub kind: BatchKind,
-    /// True if relabeling has dropped a new series of which [`is_exporter_info`] is true.
-    pub drops_exporter_info: bool,
-}
-
-/// Returns true for the metric by which an exporter names itself, such as `mysqld_exporter_build_info`.
-#[doc(hidden)]
-pub fn is_exporter_info(name: &str) -> bool {
-    name.ends_with("_exporter_build_info")
+    /// The times at which the page says that its new series were created, by their fingerprints.
+    pub created_ms: &'a ByHash<i64>,
 }
 
 /// The reason for a batch.

@@ -404,12 +404,7 @@ impl Scraper {
     /// Tells whether the values in a state are the last ones that any member has added up.
     fn arrival(&self, key: u64, before: &Before, origin: Origin) -> Arrival {
         let Some(done_ms) = before.done_ms else {
-            let has_urls = self.unlisted().has_urls();
-            let left_ms = has_urls
-                .then(|| self.resolve(key))
-                .flatten()
-                .and_then(|(spec, _)| self.unlisted().left_ms(&spec.name));
-            return left_ms.map_or(Arrival::New, |since_ms| Arrival::Relabeled { since_ms });
+            return Arrival::New;
         };
         let is_outdated = self
             .last_slots()

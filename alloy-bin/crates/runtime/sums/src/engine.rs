@@ -15,7 +15,6 @@ use alloy_component::internal::SeriesPath;
 use alloy_formats::telemetry::{AHEAD_MS_MAX, Labels, Page, write_metrics};
 use alloy_ownership::Sharing;
 use alloy_scraping::internal::StateDetail;
-use alloy_scraping::now_ms;
 use alloy_system::internal::StateShare;
 
 /// The time for which the series of a target that has left are still saved. A member's stop takes less.
@@ -27,8 +26,6 @@ pub(crate) struct Engine {
     pub(crate) part: String,
     /// Tells whether other members write parts of the same sums.
     pub(crate) sharing: Sharing,
-    /// The time before which an earlier process or component may have counted increases.
-    pub(crate) began_ms: i64,
     /// Notified when targets have moved, so that the parts of gauges add up again without waiting for the interval. A
     /// target with a new interval notifies it, too.
     pub(crate) moved: Notify,
@@ -72,7 +69,6 @@ impl Engine {
         Engine {
             part,
             sharing,
-            began_ms: now_ms(),
             moved: Notify::new(),
             faults: TargetFaults::default(),
             locked: Mutex::new(locked),

@@ -5,8 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::arguments::Arguments;
-use crate::buckets::Buckets;
-use crate::first_values::FIRST_EVENTS_MAX;
 use crate::kinds::{Addition, Kind, Stated, Types, may_not_add_up};
 use crate::rule::Rule;
 use crate::state::State;
@@ -18,7 +16,6 @@ use alloy_formats::telemetry::{
     CUSTOM_BUCKETS_SCHEMA, KnownSamples, Labels, LabelsRef, Metadata, NativeHistogram, Place,
     STALE_NAN, SampleBatch,
 };
-use alloy_scraping::internal::is_exporter_info;
 
 /// The meaning of each place of a group.
 #[derive(Default)]
@@ -31,12 +28,6 @@ pub(crate) struct Plan {
     pub(crate) sums: Vec<PlannedSum>,
     /// The places that are added up, in their order, each with an index in `sums`.
     pub(crate) inputs: Vec<(u32, u32)>,
-    /// The fingerprints of the summed counters whose values are too large for first events.
-    pub(crate) large_counters: Vec<u64>,
-    /// True if the page is an exporter's, whose counters can be older than its process.
-    pub(crate) is_exporter: bool,
-    /// The places of `process_start_time_seconds`.
-    pub(crate) process_starts: Vec<u32>,
     /// The findings for `alloy doctor`, each with the first metric that has it.
     pub(crate) remarks: Vec<(Remark, String)>,
 }
@@ -127,7 +118,6 @@ struct Draft {
 struct Series<'a> {
     labels: LabelsRef<'a>,
     fingerprint: u64,
-    value: f64,
     histogram: Option<&'a NativeHistogram>,
 }
 
@@ -142,7 +132,6 @@ impl Planner<'_> {
                 let series = Series {
                     labels: sample.labels,
                     fingerprint: sample.labels.fingerprint(),
-                    value: *value,
                     histogram: match place {
                         Place::With(extras) => extras.histogram.as_ref(),
                         _ => None,
@@ -161,11 +150,6 @@ impl Planner<'_> {
 
     /// Adds the next series.
     fn add(&self, series: Series<'_>, role: Role, plan: &mut Plan) {
-        let name = name(series.labels);
-        if name == "process_start_time_seconds" && role != Role::Ended {
-            plan.process_starts.push(plan.roles.len() as u32);
-        }
-        plan.is_exporter |= is_exporter_info(name);
         plan.fingerprints.push(series.fingerprint);
         plan.roles.push(role);
         if self.arguments.series_limit.is_some() {
@@ -225,9 +209,6 @@ impl Planner<'_> {
         };
         let plan = &mut draft.plan;
         plan.inputs.push((plan.roles.len() as u32, index));
-        if kind.addition == Addition::Increases && series.events() > FIRST_EVENTS_MAX {
-            plan.large_counters.push(series.fingerprint);
-        }
         Ok(())
     }
 
@@ -308,17 +289,6 @@ impl Plan {
     pub(crate) fn note(&mut self, remark: Remark, labels: LabelsRef<'_>) {
         if self.remarks.iter().all(|(known, _)| *known != remark) {
             self.remarks.push((remark, name(labels).to_owned()));
-        }
-    }
-}
-
-impl Series<'_> {
-    /// Returns the number of events that a counter has counted. The sum of their sizes is no such number.
-    fn events(&self) -> f64 {
-        match self.histogram {
-            Some(histogram) => Buckets::of(histogram).count(),
-            None if name(self.labels).ends_with("_sum") => 0.0,
-            None => self.value,
         }
     }
 }

@@ -27,8 +27,6 @@ use alloy_scraping::now_ms;
 const MOVE_MS_MAX: i64 = 30_000;
 /// The time after which the metric and the label that grow are looked for again.
 const CAUSE_AGE_MS_MAX: i64 = 60_000;
-/// The time for which the process of a new target may have run and still count from zero. A pod takes that long to be discovered.
-const YOUNG_MS: i64 = 60_000;
 /// The number of inherited series from which their labels take more than some milliseconds to read.
 const MANY_SERIES: usize = 10_000;
 
@@ -116,10 +114,7 @@ impl Rules {
                 .extend(raw.map(|(fingerprint, _)| (*fingerprint, sent.clone())));
         }
         let (group, group_id) = self.group_of(&start);
-        let has_moved = !matches!(
-            start.arrival,
-            Arrival::New | Arrival::Relabeled { .. } | Arrival::Restarted
-        );
+        let has_moved = !matches!(start.arrival, Arrival::New | Arrival::Restarted);
         let interval_ms = self.arguments.interval_ms(start.interval);
         let mut locked = self.engine.lock();
         if start.arrival == Arrival::Orphaned {
@@ -135,9 +130,7 @@ impl Rules {
             run: number,
             group: group_id,
             interval_ms,
-            first_values: self
-                .has_sums()
-                .then(|| FirstValues::new(self.uncounted_since_ms(start.arrival, now_ms))),
+            first_values: FirstValues::new(state.uncounted_since_ms()),
             time_ms: now_ms,
         };
         let mut target = Target::new(beginning, state, &mut locked.shared);
@@ -176,16 +169,6 @@ impl Rules {
             paths: locked.paths.clone(),
             is_awaited,
             faults: Vec::new(),
-        }
-    }
-
-    /// Returns the time after which nobody has counted the increases of a target that begins a run.
-    fn uncounted_since_ms(&self, arrival: Arrival, now_ms: i64) -> i64 {
-        let young_ms = self.engine.began_ms.max(now_ms - YOUNG_MS);
-        match arrival {
-            Arrival::New => young_ms,
-            Arrival::Relabeled { since_ms } => young_ms.max(since_ms),
-            _ => now_ms,
         }
     }
 
@@ -263,7 +246,7 @@ impl TargetReducer for Run {
         Ok(())
     }
 
-    fn reduce(&mut self, batch: &SampleBatch, result: ScrapeResult) -> SampleBatch {
+    fn reduce(&mut self, batch: &SampleBatch, result: ScrapeResult<'_>) -> SampleBatch {
         let mut groups = batch.groups().unwrap_or_default();
         let plans = self.plan_new_groups(batch, &groups);
         if groups
@@ -368,7 +351,7 @@ impl Run {
         &self,
         groups: &[KnownSamples],
         plans: Vec<(SeriesId, Plan)>,
-        result: ScrapeResult,
+        result: ScrapeResult<'_>,
     ) -> Option<(Reduced, bool)> {
         let (birth, is_full) = {
             let mut locked = self.rules.engine.lock();

@@ -86,6 +86,12 @@ impl State {
         })
     }
 
+    /// Returns the time after which nobody has counted increases. Only a state with values is known to be the last one.
+    pub(crate) fn uncounted_since_ms(&self) -> Option<i64> {
+        let has_values = self.series.values().any(|series| series.last.is_some());
+        has_values.then_some(self.time_ms)
+    }
+
     pub(crate) fn forget_values(&mut self) {
         self.series
             .values_mut()

@@ -5,7 +5,7 @@ mod admission;
 use std::collections::hash_map::Entry;
 
 use crate::budgets::Budgets;
-use crate::first_values::{FirstValues, Judgement};
+use crate::first_values::FirstValues;
 use crate::followed::{EndedSeries, Followed, Input, Place};
 use crate::plan::{Plan, Remark, Role};
 use crate::state::{Last, SeriesState, State};
@@ -49,8 +49,7 @@ pub(crate) struct Target {
     /// The series that have left their groups, by their fingerprints. A series goes on from here in a new group, at once or
     /// after a failed scrape.
     absent: ByHash<Absent>,
-    /// `None`: the component has no sums.
-    first_values: Option<Box<FirstValues>>,
+    first_values: FirstValues,
 }
 
 /// The facts with which a run begins.
@@ -58,7 +57,7 @@ pub(crate) struct Beginning {
     pub(crate) run: u64,
     pub(crate) group: u64,
     pub(crate) interval_ms: i64,
-    pub(crate) first_values: Option<FirstValues>,
+    pub(crate) first_values: FirstValues,
     pub(crate) time_ms: i64,
 }
 
@@ -104,7 +103,7 @@ impl Target {
             revision: 0,
             groups: Vec::new(),
             absent: state.series.into_iter().map(absent).collect(),
-            first_values: beginning.first_values.map(Box::new),
+            first_values: beginning.first_values,
         }
     }
 
@@ -118,7 +117,7 @@ impl Target {
         &mut self,
         samples: &[KnownSamples],
         plans: Vec<(SeriesId, Plan)>,
-        (result, birth): (ScrapeResult, Birth),
+        (result, birth): (ScrapeResult<'_>, Birth),
         shared: &mut Shared,
     ) -> Reduced {
         let mut reduced = Reduced::default();
@@ -131,7 +130,13 @@ impl Target {
             self.keep_absent(ended, result.time_ms, shared);
         }
         self.groups.retain(|group| going_on(group.id).is_some());
-        self.attach_all(samples, plans, (result, birth), shared);
+        for (id, plan) in plans {
+            let samples = find(id).expect("it was planned");
+            self.attach(id, plan, birth, Some((result, samples)), shared);
+        }
+        if result.kind == BatchKind::Page {
+            self.first_values.note_page(result);
+        }
         self.review_absent(result, shared);
         let mut withdrawn = self.withdraw_unwanted(shared);
         shared.budgets.of(self.group).recall(self.run);
@@ -191,10 +196,8 @@ impl Target {
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        let of_first_values = self.first_values.as_ref().map_or(0, |all| all.bytes());
         self.groups.iter().map(Followed::bytes).sum::<usize>()
             + self.absent.len() * ABSENT_BYTES
-            + of_first_values
     }
 
     /// Returns the state of all series.
@@ -218,14 +221,12 @@ impl Target {
         self.absent
             .values_mut()
             .for_each(|absent| absent.state.last = None);
-        self.first_values
-            .iter_mut()
-            .for_each(|all| all.note_doubt());
+        self.first_values.note_doubt();
     }
 
     /// Forgets the values of series that have ended, to free memory.
     pub(crate) fn forget_ended(&mut self) {
-        self.forget_absent(|absent| absent.room() == 0);
+        self.absent.retain(|_, absent| absent.room() > 0);
         self.absent.shrink_to_fit();
     }
 
@@ -248,71 +249,30 @@ impl Target {
         (0..).zip(&group.places).map(is_dropped).collect()
     }
 
-    /// Adds the new groups of a batch.
-    fn attach_all(
-        &mut self,
-        samples: &[KnownSamples],
-        plans: Vec<(SeriesId, Plan)>,
-        (result, birth): (ScrapeResult, Birth),
-        shared: &mut Shared,
-    ) {
-        let find = |id| {
-            samples
-                .iter()
-                .find(|group| group.series == id)
-                .expect("it was planned")
-        };
-        let new = Vec::from_iter(plans.iter().map(|(id, plan)| (plan, find(*id))));
-        let first_values = self
-            .first_values
-            .as_ref()
-            .filter(|_| result.kind == BatchKind::Page);
-        let has_last = |fingerprint| {
-            let absent = self.absent.get(&fingerprint);
-            absent.is_some_and(|absent| absent.state.last.is_some())
-        };
-        let judgement = first_values.map(|all| all.judge(&new, has_last, result));
-        for (id, plan) in plans {
-            self.attach(
-                id,
-                plan,
-                birth,
-                judgement.map(|page| (page, find(id))),
-                shared,
-            );
-        }
-        if let (Some(first_values), Some(page)) = (&mut self.first_values, judgement) {
-            let series = self.groups.iter().map(|group| group.places.len()).sum();
-            first_values.note_page(page, series);
-        }
-    }
-
     /// Adds a new group, whose series go on from their states. Those that are known to be new get the last value zero.
     fn attach(
         &mut self,
         id: SeriesId,
         mut plan: Plan,
         birth: Birth,
-        page: Option<(Judgement, &KnownSamples)>,
+        page: Option<(ScrapeResult<'_>, &KnownSamples)>,
         shared: &mut Shared,
     ) {
         let inputs = find_sums(&mut plan, birth, shared);
         let mut group = Followed::new(id, plan, inputs);
         for place in 0..group.places.len() as u32 {
             let fingerprint = group.fingerprints[place as usize];
-            let mut unknown = Some(fingerprint);
             if group.places[place as usize].role == Role::Ended {
                 let absent = self.absent.get(&fingerprint);
                 group.set_sent(place, absent.is_some_and(|absent| absent.state.is_sent));
             } else if let Some(absent) = self.absent.remove(&fingerprint) {
                 self.resume(&mut group, place, absent, shared);
-                unknown = None;
             }
-            if let Some(((judgement, samples), first_values)) = page.zip(self.first_values.as_ref())
-                && let (time_ms, _) = samples.points[place as usize]
+            if let Some((result, samples)) = page
+                && self.first_values.counts(fingerprint, result)
                 && group.lacks_last(place)
-                && first_values.counts(judgement, time_ms, unknown)
             {
+                let (time_ms, _) = samples.points[place as usize];
                 group.set_last(place, (time_ms, Last::Number(0.0)));
             }
         }
@@ -356,7 +316,7 @@ impl Target {
     }
 
     /// Forgets the values of the series that have been absent for long, and frees their room when stores no longer count them.
-    fn review_absent(&mut self, result: ScrapeResult, shared: &mut Shared) {
+    fn review_absent(&mut self, result: ScrapeResult<'_>, shared: &mut Shared) {
         let room_ms = match result.kind {
             BatchKind::Removal => 0,
             _ if shared.budgets.limit.is_some() => ACTIVE_MS,
@@ -372,19 +332,9 @@ impl Target {
                 absent.state.last = None;
             }
         }
-        self.forget_absent(|absent| absent.state.is_needless());
+        self.absent.retain(|_, absent| !absent.state.is_needless());
         if self.absent.is_empty() {
             self.absent.shrink_to_fit();
-        }
-    }
-
-    /// Removes absent series that hold no room.
-    fn forget_absent(&mut self, is_chosen: impl Fn(&Absent) -> bool) {
-        for (fingerprint, absent) in self.absent.extract_if(|_, absent| is_chosen(absent)) {
-            debug_assert_eq!(absent.room(), 0);
-            if let Some(first_values) = &mut self.first_values {
-                first_values.note_gone(fingerprint);
-            }
         }
     }
 

@@ -190,7 +190,7 @@ fn operation_of(output: Value<'_>, has_one_sample: bool) -> Option<(&'static str
         "total_prometheus" => Some(("type", "counter")),
         "total" => {
             output.warn(
-                "the first value of a new target is added only if its process_start_time_seconds is recent",
+                "the first value of a series is added only if its page says that it was created after the last scrape",
                 "",
             );
             Some(("type", "counter"))

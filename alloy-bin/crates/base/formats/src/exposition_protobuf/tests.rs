@@ -137,6 +137,32 @@ fn check(families: &[MetricFamily], histograms: Histograms, expected: &[&str]) {
 }
 
 #[test]
+fn each_series_has_the_time_at_which_its_metric_was_created() {
+    use crate::protobuf::tag::delimited;
+    let created = Timestamp {
+        seconds: 7,
+        nanos: 5_000_000,
+    };
+    // The type, the field of the metric, the field of the time in that, and the number of series.
+    for (r#type, field, time, series) in [(0, 3, 3, 1), (2, 4, 4, 2), (4, 7, 15, 3)] {
+        let (mut value, mut metric) = (Vec::new(), Vec::new());
+        put_bytes(&mut value, delimited(time), &created.encode_to_vec());
+        put_bytes(&mut metric, delimited(field), &value);
+        let mut message = family("a", r#type, Vec::new()).encode_to_vec();
+        put_bytes(&mut message, delimited(4), &metric);
+        put_bytes(&mut message, delimited(4), &[]);
+        let (page, mut seen) = ([&[message.len() as u8], &message[..]].concat(), Vec::new());
+        let parsed = parse_protobuf(&page, Histograms::Classic, &mut |item| {
+            if let Item::Series(series) = item {
+                seen.push(series.created_ms);
+            }
+        });
+        assert_eq!(parsed, Ok(()));
+        assert_eq!(seen, [vec![Some(7005); series], vec![None; series]].concat());
+    }
+}
+
+#[test]
 fn simple_families_are_read() {
     let counter = Counter {
         value: 3.0,

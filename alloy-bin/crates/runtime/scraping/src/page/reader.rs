@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use super::creations::Creations;
 use super::exemplars::Exemplars;
 use super::known_lines::{KnownLines, Position, State};
 use super::line::{Line, has_legacy_names, hash};
@@ -11,7 +12,6 @@ use super::renames::NewRenames;
 use super::{Counts, PageError, Reading};
 use crate::group::Group;
 use crate::policy::{NamePolicy, TimestampPolicy};
-use crate::reducer::is_exporter_info;
 use crate::shape::{Shapes, Twice};
 use alloy_formats::telemetry::{AHEAD_MS_MAX, Extras, LabelsRef, MetricType, SampleBatch};
 use alloy_formats::{Format, Item, PageSink, Series, Statement};
@@ -29,6 +29,7 @@ pub(super) struct Reader<'a> {
     pub(super) failed: Option<PageError>,
     pub(super) statements: Statements,
     pub(super) renamed: NewRenames,
+    pub(super) creations: Creations,
     pub(super) exemplars: Exemplars,
     exemplars_before: &'a Exemplars,
     /// A hash of the format and of the type of the current family, which decides how `le` and `quantile` are read.
@@ -59,6 +60,7 @@ impl<'a> Reader<'a> {
             failed: None,
             statements: Statements::default(),
             renamed: NewRenames::default(),
+            creations: Creations::default(),
             exemplars: Exemplars::default(),
             exemplars_before,
             context: context(reading.format, MetricType::Unknown),
@@ -108,6 +110,9 @@ impl<'a> Reader<'a> {
                 series: shown(series.text),
             });
         }
+        if policy.creations && self.failed.is_none() {
+            self.creations.note_time(&series);
+        }
         let twice = |Twice(label)| PageError::LabelTwice {
             label,
             series: shown(series.text),
@@ -129,7 +134,6 @@ impl<'a> Reader<'a> {
             .map_or(Some(before), |outcome| outcome.labels(before))
         else {
             self.counts.relabeled -= 1;
-            self.counts.drops_exporter_info |= before.get("__name__").is_some_and(is_exporter_info);
             self.new
                 .dropped
                 .extend(self.failed.is_none().then_some(line));
@@ -161,6 +165,9 @@ impl<'a> Reader<'a> {
         {
             self.counts.repeated += 1;
             return Ok(());
+        }
+        if self.reading.policy.creations {
+            self.creations.note_series(&series, labels.fingerprint());
         }
         if let Some(extras) = series
             .extras

@@ -269,6 +269,7 @@ fn policy(body: &mut Body<'_>, wants_protobuf: bool) -> Policy {
             (true, true) => Histograms::Both,
         },
         metadata: body.optional("honor_metadata", false),
+        creations: false,
         bucket_limit: body.optional("native_histogram_bucket_limit", 0),
         schema_max: NativeHistogram::schema_of(
             body.optional("native_histogram_min_bucket_factor", 0.0),

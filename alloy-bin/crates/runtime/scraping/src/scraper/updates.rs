@@ -127,15 +127,7 @@ impl Scraper {
                 self.note_replaced(key, &series, ended_ms);
             }
         }
-        // The URLs are noted under the lock, because a new target with one of them can start at once.
-        let summed = ended.values().filter(|_| current.has_sums());
-        let urls = summed.map(|listed| listed.spec().name.clone());
-        self.unlisted().note_urls(urls.collect(), crate::now_ms());
-        if current.has_sums() {
-            let listed = added.iter().filter_map(|key| current.listed(*key));
-            let urls = Vec::from_iter(listed.map(|listed| listed.spec().name.clone()));
-            self.unlisted().note_added(&urls, crate::now_ms());
-        }
+        self.unlisted().forget_old(crate::now_ms());
         drop(current);
         self.additions().note(added.into_iter(), crate::now_ms());
         if let Some(copies) = &self.copies {

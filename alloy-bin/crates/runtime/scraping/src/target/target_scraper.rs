@@ -17,7 +17,7 @@ use crate::shared_target::SharedTarget;
 use crate::spec::Spec;
 use alloy_component::{Fault, Reason, discard, report};
 use alloy_formats::telemetry::{SampleBatch, shared_lane};
-use alloy_formats::{Format, TextFormat};
+use alloy_formats::{ByHash, Format, TextFormat};
 use alloy_system::internal::StatePool;
 use alloy_system::memory::Reservation;
 
@@ -57,8 +57,8 @@ pub(super) struct TargetScraper {
     pub(super) shared: Option<Box<SharedTarget>>,
     /// Set if the component has sums or budgets.
     pub(super) reducer: Option<Box<dyn TargetReducer>>,
-    /// True if the reducer needs the types of metrics.
-    needs_types: bool,
+    /// True if the reducer needs the types of metrics, and their times of creation.
+    has_sums: bool,
     failing: bool,
     /// One bit for each of the last scrapes, which is set if it failed and the one before did not.
     new_failures: u16,
@@ -88,7 +88,7 @@ impl TargetScraper {
             series: KnownSeries::default(),
             shared: None,
             reducer: None,
-            needs_types: false,
+            has_sums: false,
             failing: false,
             new_failures: 0,
         }
@@ -124,7 +124,7 @@ impl TargetScraper {
 
     /// Makes the batches have the metadata of their pages, if the reducer needs it.
     pub(super) fn read_types_for(&mut self, reducer: &dyn Reducer) {
-        self.needs_types = reducer.has_sums();
+        self.has_sums = reducer.has_sums();
     }
 
     pub(super) fn own_fingerprints(&self) -> Vec<u64> {
@@ -219,7 +219,8 @@ impl TargetScraper {
     /// Returns the parameters for reading a page that this target has answered with.
     pub(super) fn page_reading(&self, time_ms: i64) -> Reading<'_> {
         let mut reading = reading(&self.spec, &self.settings, time_ms);
-        reading.policy.metadata |= self.needs_types;
+        reading.policy.metadata |= self.has_sums;
+        reading.policy.creations = self.has_sums;
         reading
     }
 
@@ -227,15 +228,15 @@ impl TargetScraper {
     /// the number of samples that are from the page.
     pub(super) fn batch(
         &mut self,
-        page: Option<Found>,
+        mut page: Option<Found>,
         time_ms: i64,
         counts: Counts,
         [duration_s, up, body_bytes]: [f64; 3],
     ) -> (SampleBatch, usize) {
         let reading = reading(&self.spec, &self.settings, time_ms);
-        let kind = match page {
-            Some(_) => BatchKind::Page,
-            None => BatchKind::Failure,
+        let (kind, created_ms) = match &mut page {
+            Some(page) => (BatchKind::Page, std::mem::take(&mut page.created_ms)),
+            None => (BatchKind::Failure, ByHash::default()),
         };
         let followed = self.series.follow(page, reading);
         let samples = followed.samples;
@@ -254,13 +255,13 @@ impl TargetScraper {
         let result = ScrapeResult {
             time_ms,
             kind,
-            drops_exporter_info: counts.drops_exporter_info,
+            created_ms: &created_ms,
         };
         (self.finish(batch, result), samples)
     }
 
     /// Passes a batch through the reducer, and gives it the target's lane.
-    fn finish(&mut self, mut batch: SampleBatch, result: ScrapeResult) -> SampleBatch {
+    fn finish(&mut self, mut batch: SampleBatch, result: ScrapeResult<'_>) -> SampleBatch {
         if let Some(reducer) = &mut self.reducer {
             batch = reducer.reduce(&batch, result);
             if result.kind == BatchKind::Failure
@@ -294,7 +295,7 @@ impl TargetScraper {
             ScrapeResult {
                 time_ms: at_ms,
                 kind: BatchKind::Removal,
-                drops_exporter_info: false,
+                created_ms: &ByHash::default(),
             },
         )
     }

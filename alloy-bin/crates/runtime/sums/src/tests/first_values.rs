@@ -1,19 +1,17 @@
-//! The counters that count from zero, and those that are only new to this member.
+//! The counters that count from zero, and those that may be new only to the agent.
 
 use super::*;
 
-const OK: &str = "# TYPE c counter\nc{code=\"200\"} 7\n";
+const OK: &str = "# TYPE c_total counter\nc_total{code=\"200\"} 7\n";
 
 fn with_errors(count: u32) -> String {
-    format!("{OK}c{{code=\"500\"}} {count}\n")
+    format!("{OK}c_total{{code=\"500\"}} {count}\n")
 }
 
-fn of_process(started_ms: i64) -> String {
-    format!(
-        "process_start_time_seconds {}\n{}",
-        started_ms as f64 / 1000.0,
-        counter(40)
-    )
+/// Returns a page with 40 errors, whose counter was created at this time.
+fn with_creation(created_ms: i64) -> String {
+    let created = created_ms as f64 / 1000.0;
+    with_errors(40) + &format!("# TYPE c_created gauge\nc_created{{code=\"500\"}} {created}\n")
 }
 
 /// Writes, and returns the last value of a sum.
@@ -24,166 +22,95 @@ fn total(member: &mut Member, series: &str) -> String {
 }
 
 #[test]
-fn a_series_that_the_last_good_page_lacked_counts_from_zero() {
-    for between in [OK, DOWN] {
-        let mut a = Member::new("a", SUM);
-        for pod in ["1", "2"] {
-            a.scrape(pod, OK);
-            a.scrape(pod, between);
-            a.scrape(pod, &(with_errors(5000) + "# TYPE new counter\nnew 3\n"));
-        }
-        assert_eq!(
-            ["c/500/a", "new/a", "c/200/a"].map(|series| total(&mut a, series)),
-            ["10000", "6", "0"]
-        );
-    }
-}
-
-#[test]
-fn a_series_that_comes_back_or_has_its_own_time_causes_no_jump() {
-    let mut a = Member::new("a", SUM);
-    a.scrape("1", &with_errors(900));
-    a.scrape("1", OK);
-    a.time_ms += 3_600_000;
-    a.scrape("1", OK);
-    let own_time = format!("c{{code=\"404\"}} 5 {}\n", a.time_ms - 1000);
-    a.scrape("1", &(with_errors(950) + &own_time));
-    assert_eq!(
-        ["c/500/a", "c/404/a"].map(|series| total(&mut a, series)),
-        ["0", "0"]
-    );
-}
-
-#[test]
-fn old_counters_that_were_missing_at_the_start_cause_no_jump() {
-    let small = "# TYPE errors counter\nerrors 37\n";
-    let of_new_metric = format!("{OK}# TYPE queries counter\nqueries 8000000\n");
-    for (page, large) in [
-        (of_new_metric, "queries/a"),
-        (with_errors(8_000_000), "c/500/a"),
-    ] {
+fn a_counter_without_a_time_of_creation_causes_no_jump() {
+    for between in [OK, DOWN, ""] {
         let mut a = Member::new("a", SUM);
         a.scrape("1", OK);
-        a.scrape("1", &(page + small));
-        assert_eq!(
-            [large, "errors/a"].map(|series| total(&mut a, series)),
-            ["0", "0"]
-        );
-    }
-}
-
-#[test]
-fn a_large_counter_that_goes_on_hides_no_first_value() {
-    for between in [with_errors(8_000_000), DOWN.to_owned()] {
-        let mut a = Member::new("a", SUM);
-        a.scrape("1", &with_errors(8_000_000));
-        a.scrape("1", &between);
-        a.scrape("1", &(with_errors(8_000_001) + "c{code=\"404\"} 3\n"));
-        assert_eq!(
-            ["c/500/a", "c/404/a"].map(|series| total(&mut a, series)),
-            ["1", "3"]
-        );
-    }
-}
-
-#[test]
-fn the_old_counters_of_a_new_exporter_cause_no_jump() {
-    for (more, expected) in [
-        ("app_build_info 1\n", "40"),
-        ("node_exporter_build_info 1\n", "0"),
-        ("# TYPE bytes counter\nbytes 5000000000\n", "0"),
-    ] {
-        let mut a = Member::new("a", SUM);
-        a.start("1", None, Arrival::New);
+        a.scrape("1", between);
         a.time_ms += 15_000;
-        a.scrape("1", &(of_process(a.time_ms - 1000) + more));
-        assert_eq!(total(&mut a, "c/a"), expected, "{more}");
+        let started = format!("process_start_time_seconds {}\n", a.time_ms / 1000);
+        for pod in ["1", "new"] {
+            a.scrape(pod, &(with_errors(3) + &started));
+            a.scrape(pod, &(with_errors(4) + &started));
+        }
+        assert_eq!(total(&mut a, "c_total/500/a"), "2");
     }
 }
 
 #[test]
-fn an_exporter_that_reaches_its_system_again_causes_no_jump() {
-    let dropping = r#"rule { source_labels = ["__name__"]; regex = ".*_info"; action = "drop" }"#;
-    for (info, rules, expected) in [
-        ("app_build_info 1\n", "", "37"),
-        ("app_build_info 1\n", dropping, "37"),
-        ("mysqld_exporter_build_info 1\n", "", "0"),
-        ("mysqld_exporter_build_info 1\n", dropping, "0"),
-    ] {
+fn a_first_value_counts_only_if_it_was_created_between_the_last_good_page_and_this_one() {
+    let dropping = r#"rule { source_labels = ["__name__"]; regex = ".*_created"; action = "drop" }"#;
+    for (after_ms, expected) in [(-1000, "0"), (1000, "40"), (30_500, "40"), (60_000, "0")] {
+        for rules in ["", dropping] {
+            let mut a = Member::new("a", SUM);
+            a.options.settings.rules = alloy_scraping::SeriesRules::new(decode(rules).unwrap().2);
+            a.scrape("1", OK);
+            let page = with_creation(a.time_ms + after_ms);
+            a.time_ms += 15_000;
+            a.scrape("1", DOWN);
+            a.time_ms += 15_000;
+            a.scrape("1", &page);
+            a.scrape("1", &page);
+            assert_eq!(total(&mut a, "c_total/500/a"), expected, "{after_ms}");
+        }
+    }
+}
+
+#[test]
+fn a_time_of_creation_is_that_of_all_series_of_its_histogram_and_of_no_others() {
+    let mut a = Member::new("a", SUM);
+    a.scrape("1", OK);
+    a.time_ms += 15_000;
+    let of_path = |path, created_ms: i64| {
+        format!(
+            "h_bucket{{le=\"+Inf\",m=\"get\",p=\"{path}\"}} 2\nh_count{{m=\"get\",p=\"{path}\"}} 2\n\
+             h_sum{{m=\"get\",p=\"{path}\"}} 9\nh_created{{p=\"{path}\",m=\"get\"}} {}\n",
+            created_ms / 1000
+        )
+    };
+    let (new, old) = (of_path("new", a.time_ms), of_path("old", 5000));
+    a.scrape("1", &format!("# TYPE h histogram\n{new}{old}# EOF\n"));
+    for (path, expected) in [("new", ["2", "2", "9"]), ("old", ["0"; 3])] {
+        let totals = ["h_bucket/+Inf", "h_count", "h_sum"]
+            .map(|name| total(&mut a, &format!("{name}/get/{path}/a")));
+        assert_eq!(totals, expected);
+    }
+}
+
+#[test]
+fn a_first_value_counts_once_even_if_its_last_value_is_forgotten() {
+    for between in [OK, DOWN] {
         let mut a = Member::new("a", SUM);
-        a.options.settings.rules = alloy_scraping::SeriesRules::new(decode(rules).unwrap().2);
-        // A long page has several groups, and the first one does not change.
-        let others = String::from_iter((0..3000).map(|number| format!("other_{number} 1\n")));
-        let page = info.to_owned() + &others;
+        a.scrape("1", OK);
+        let page = with_creation(a.time_ms + 500);
         a.scrape("1", &page);
-        a.scrape("1", &(page + &counter(37)));
-        assert_eq!(total(&mut a, "c/a"), expected, "{info}{rules}");
+        assert_eq!(total(&mut a, "c_total/500/a"), "40");
+        a.scrape("1", between);
+        a.time_ms += 600_000;
+        a.scrape("1", between);
+        a.write();
+        a.scrape("1", &page);
+        assert_eq!(total(&mut a, "c_total/500/a"), "0");
     }
 }
 
 #[test]
-fn a_counter_that_is_new_only_to_this_run_causes_no_jump() {
-    for arrival in [
-        Arrival::New,
-        Arrival::Restarted,
-        Arrival::Handed,
-        Arrival::Doubtful,
-        Arrival::Orphaned,
+fn the_first_page_of_a_run_has_first_values_only_if_the_last_scrape_is_known() {
+    for (arrival, after_ms, expected) in [
+        (Arrival::Restarted, 5000, "40"),
+        (Arrival::Handed, 5000, "40"),
+        (Arrival::Handed, -5000, "0"),
+        (Arrival::New, 5000, "0"),
+        (Arrival::Doubtful, 5000, "0"),
+        (Arrival::Orphaned, 5000, "0"),
     ] {
         let (mut a, mut b) = (Member::new("a", SUM), Member::new("b", SUM));
         a.scrape("1", OK);
-        // The next run may have other rules for its pages.
-        b.start("1", a.targets["1"].hand_over().as_deref(), arrival);
-        b.scrape("1", DOWN);
-        b.scrape("1", &with_errors(3));
-        assert_eq!(total(&mut b, "c/500/b"), "0", "{arrival:?}");
-    }
-}
-
-#[test]
-fn a_process_counts_from_zero_only_if_nobody_can_have_counted_for_it() {
-    let check = |engine_age_ms: i64, arrival, process_age_ms: i64, expected: &str| {
-        let mut a = Member::new("a", SUM);
-        let mut engine = Engine::new("a".to_owned(), Sharing::Clustered, States::new());
-        engine.began_ms -= engine_age_ms;
-        a.rules = rules(Arc::new(engine), &a.rules.arguments);
-        a.start("1", None, arrival);
-        a.time_ms += 15_000;
-        a.scrape("1", &of_process(now_ms() - process_age_ms));
-        assert_eq!(
-            total(&mut a, "c/a"),
-            expected,
-            "{engine_age_ms}, {arrival:?}, {process_age_ms}"
-        );
-    };
-    let relabeled = Arrival::Relabeled {
-        since_ms: now_ms() - 20_000,
-    };
-    check(600_000, Arrival::New, 30_000, "40");
-    check(600_000, Arrival::New, 90_000, "0");
-    // The agent has restarted.
-    check(10_000, Arrival::New, 30_000, "0");
-    check(600_000, relabeled, 30_000, "0");
-    check(600_000, relabeled, 5000, "40");
-    check(600_000, Arrival::Orphaned, 5000, "0");
-    check(600_000, Arrival::Orphaned, -10_000, "40");
-    // The clock of the process is ahead.
-    check(600_000, Arrival::New, -60_000, "0");
-}
-
-#[test]
-fn a_process_that_has_restarted_in_a_long_failure_counts_from_zero() {
-    for (has_restarted, expected) in [(true, "40"), (false, "0")] {
-        let mut a = Member::new("a", SUM);
-        let old_ms = a.time_ms - 90_000;
-        a.scrape("1", &of_process(old_ms));
-        a.scrape("1", DOWN);
-        a.time_ms += 600_000;
-        a.scrape("1", DOWN);
-        a.scrape(
-            "1",
-            &of_process(if has_restarted { a.time_ms } else { old_ms }),
-        );
-        assert_eq!(total(&mut a, "c/a"), expected);
+        let handed = a.targets["1"].hand_over();
+        let handed = handed.filter(|_| arrival != Arrival::New);
+        b.start("1", handed.as_deref(), arrival);
+        b.time_ms = now_ms() + 15_000;
+        b.scrape("1", &with_creation(now_ms() + after_ms));
+        assert_eq!(total(&mut b, "c_total/500/b"), expected, "{arrival:?}");
     }
 }

@@ -61,11 +61,9 @@ fn increase_of(members: &[Member], start: &str) -> f64 {
     joined.values().map(of_series).sum()
 }
 
-/// Returns the members, and for each series the first values that were new after a good page of the same run.
-fn run(config: &str, steps: &[Step]) -> ([Member; 2], [i32; 4]) {
+fn run(config: &str, steps: &[Step]) -> [Member; 2] {
     let mut members = [Member::new("a", config), Member::new("b", config)];
     let (mut owners, mut values) = ([0; 3], [[50; 4]; 3]);
-    let (mut has_page, mut was_seen, mut first_values) = ([false; 3], [[false; 4]; 3], [0; 4]);
     PODS.iter()
         .for_each(|pod| members[0].start(pod, None, Arrival::New));
     for step in steps {
@@ -84,11 +82,7 @@ fn run(config: &str, steps: &[Step]) -> ([Member; 2], [i32; 4]) {
                         *value + i32::from(*change)
                     };
                     page += &format!("c{{n=\"{n}\"}} {value}\n");
-                    if !std::mem::replace(&mut was_seen[*pod][n], true) && has_page[*pod] {
-                        first_values[n] += *value;
-                    }
                 }
-                has_page[*pod] = true;
                 members[owners[*pod]].scrape(PODS[*pod], &page);
             }
             Step::Fail(pod) => drop(members[owners[*pod]].scrape(PODS[*pod], DOWN)),
@@ -98,12 +92,8 @@ fn run(config: &str, steps: &[Step]) -> ([Member; 2], [i32; 4]) {
                     .unwrap();
                 from.give(PODS[*pod], to);
                 owners[*pod] = 1 - owners[*pod];
-                has_page[*pod] = false;
             }
-            Step::Reload(member) => {
-                members[*member].reload(config);
-                (0..3).for_each(|pod| has_page[pod] &= owners[pod] != *member);
-            }
+            Step::Reload(member) => members[*member].reload(config),
             Step::Write(member) => members[*member].write(),
             Step::WriteMoved(member) => drop(members[*member].write_for(Due::Moved)),
         }
@@ -113,7 +103,7 @@ fn run(config: &str, steps: &[Step]) -> ([Member; 2], [i32; 4]) {
         members[owner].remove(pod);
     }
     members.iter_mut().for_each(Member::write);
-    (members, first_values)
+    members
 }
 
 fn assert_all_ended(members: &[Member; 2]) {
@@ -135,9 +125,9 @@ proptest! {
 
     #[test]
     fn the_parts_of_a_sum_have_the_increases_of_the_raw_series(steps in prop::collection::vec(step(), 0..60)) {
-        let (members, first_values) = run(r#"aggregate { match = "c"; by = ["n"]; keep_raw = true }"#, &steps);
-        for (n, first) in first_values.into_iter().enumerate() {
-            let raw = increase_of(&members, &format!("c/{n}/")) + f64::from(first);
+        let members = run(r#"aggregate { match = "c"; by = ["n"]; keep_raw = true }"#, &steps);
+        for n in 0..4 {
+            let raw = increase_of(&members, &format!("c/{n}/"));
             prop_assert_eq!(increase_of(&members, &format!("c:sum/{n}/")), raw);
         }
         assert_all_ended(&members);
@@ -147,7 +137,7 @@ proptest! {
     fn a_budget_gets_all_its_room_back_and_ends_only_what_it_has_sent(steps in prop::collection::vec(step(), 0..60), has_sums: bool) {
         let config = r#"series_limit = 5; clustering { enabled = true; group_by = ["job"] }"#;
         let sums = r#"aggregate { match = "c"; by = ["n"]; keep_raw = true }"#;
-        let (members, _) = run(&format!("{config}; {}", if has_sums { sums } else { "" }), &steps);
+        let members = run(&format!("{config}; {}", if has_sums { sums } else { "" }), &steps);
         assert_all_ended(&members);
         for member in &members {
             let mut locked = member.rules.engine.lock();
