@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use crate::buckets::{Buckets, Resolution};
+use crate::budgets::Budgets;
 use crate::kinds::Addition;
 use crate::plan::{Plan, Remark, Role, is_marker};
 use crate::state::{Last, SeriesState};
@@ -171,6 +172,7 @@ impl Followed {
         &mut self,
         samples: Option<&KnownSamples>,
         sums: &mut Sums,
+        budgets: &mut Budgets,
     ) -> Vec<EndedSeries> {
         let places: Vec<u32> = match samples {
             Some(samples) => {
@@ -207,7 +209,7 @@ impl Followed {
             let has_ended =
                 |input: &mut Input| self.places[input.place as usize].role == Role::Ended;
             for input in self.inputs.extract_if(.., has_ended) {
-                sums.sum(input.sum).remove_input();
+                sums.sum(input.sum).remove_input(budgets);
             }
         }
         ended

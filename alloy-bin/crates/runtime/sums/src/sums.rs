@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use crate::buckets::{Buckets, Resolution};
-use crate::budgets::Budgets;
+use crate::budgets::{Budgets, Presence};
 use crate::kinds::{Addition, Kind};
 use crate::plan::{PlannedSum, Unsummed};
 use crate::written::Written;
@@ -228,12 +228,18 @@ impl Sum {
         self.inputs
     }
 
-    pub(crate) fn add_input(&mut self) {
+    pub(crate) fn add_input(&mut self, budgets: &mut Budgets) {
+        if self.is_sent && self.inputs == 0 {
+            budgets.of(self.group).change_to(Presence::Living);
+        }
         self.inputs += 1;
     }
 
-    pub(crate) fn remove_input(&mut self) {
+    pub(crate) fn remove_input(&mut self, budgets: &mut Budgets) {
         self.inputs -= 1;
+        if self.is_sent && self.inputs == 0 {
+            budgets.of(self.group).change_to(Presence::Ended);
+        }
     }
 
     pub(crate) fn hold(&mut self) {
@@ -270,14 +276,21 @@ impl Sum {
     pub(crate) fn admit(&mut self, group: u64, budgets: &mut Budgets) {
         if !std::mem::replace(&mut self.is_sent, true) {
             self.group = group;
-            budgets.of(self.group).sums += 1;
+            budgets.of(self.group).add(self.presence(), 1);
         }
     }
 
     /// Takes that room away.
     pub(crate) fn withdraw(&mut self, budgets: &mut Budgets) {
         if std::mem::take(&mut self.is_sent) {
-            budgets.of(self.group).sums -= 1;
+            budgets.of(self.group).remove(self.presence(), 1);
+        }
+    }
+
+    fn presence(&self) -> Presence {
+        match self.inputs {
+            0 => Presence::Ended,
+            _ => Presence::Living,
         }
     }
 

@@ -4,7 +4,7 @@ mod admission;
 
 use std::collections::hash_map::Entry;
 
-use crate::budgets::Budgets;
+use crate::budgets::{ACTIVE_MS, Budgets, Presence};
 use crate::first_values::FirstValues;
 use crate::followed::{EndedSeries, Followed, Input, Place};
 use crate::plan::{Plan, Remark, Role};
@@ -17,8 +17,6 @@ use alloy_scraping::internal::{BatchKind, ScrapeResult};
 
 /// The memory of a series that the page does not have.
 const ABSENT_BYTES: usize = size_of::<Absent>() + 32;
-/// The time for which stores count a series without samples as active. It keeps its room in a budget as long.
-const ACTIVE_MS: i64 = 1_200_000;
 
 /// The state that the targets of a component share.
 #[derive(Default)]
@@ -82,8 +80,8 @@ impl Target {
     /// Begins a run with the state of the last one.
     pub(crate) fn new(beginning: Beginning, state: State, shared: &mut Shared) -> Self {
         let series = state.series.values();
-        shared.budgets.of(beginning.group).raw +=
-            series.clone().filter(|series| series.is_sent).count();
+        let sent = series.clone().filter(|series| series.is_sent).count();
+        shared.budgets.of(beginning.group).add(Presence::Ended, sent);
         let absent = |(fingerprint, state)| {
             let absent = Absent {
                 state,
@@ -126,7 +124,7 @@ impl Target {
         (self.is_waiting, self.has_scraped) = (false, true);
         for index in 0..self.groups.len() {
             let group = &mut self.groups[index];
-            let ended = group.end_series(going_on(group.id), &mut shared.sums);
+            let ended = group.end_series(going_on(group.id), &mut shared.sums, &mut shared.budgets);
             self.keep_absent(ended, result.time_ms, shared);
         }
         self.groups.retain(|group| going_on(group.id).is_some());
@@ -140,7 +138,7 @@ impl Target {
         self.review_absent(result, shared);
         let mut withdrawn = self.withdraw_unwanted(shared);
         shared.budgets.of(self.group).recall(self.run);
-        withdrawn.extend(self.withdraw_excess(shared));
+        withdrawn.extend(self.withdraw_excess(result.time_ms, shared));
         if result.kind != BatchKind::Failure {
             reduced.dropped = self.admit(result.time_ms, &mut withdrawn, shared);
         }
@@ -165,7 +163,7 @@ impl Target {
     /// Takes the target out of all sums and out of its budget.
     pub(crate) fn end(mut self, shared: &mut Shared) {
         for mut group in std::mem::take(&mut self.groups) {
-            let ended = group.end_series(None, &mut shared.sums);
+            let ended = group.end_series(None, &mut shared.sums, &mut shared.budgets);
             self.keep_absent(ended, 0, shared);
         }
         for absent in self.absent.values_mut() {
@@ -281,8 +279,9 @@ impl Target {
     }
 
     fn resume(&self, group: &mut Followed, place: u32, mut absent: Absent, shared: &mut Shared) {
-        if group.places[place as usize].role != Role::Own {
-            group.set_sent(place, std::mem::take(&mut absent.state.is_sent));
+        if group.places[place as usize].role != Role::Own && std::mem::take(&mut absent.state.is_sent) {
+            group.set_sent(place, true);
+            shared.budgets.of(self.group).change_to(Presence::Living);
         }
         if absent.state.are_sums_sent {
             for input in group.inputs_at(place) {
@@ -301,6 +300,9 @@ impl Target {
     fn keep_absent(&mut self, ended: Vec<EndedSeries>, now_ms: i64, shared: &mut Shared) {
         for series in ended {
             self.revision += 1;
+            if series.state.is_sent {
+                shared.budgets.of(self.group).change_to(Presence::Ended);
+            }
             let mut absent = Absent {
                 state: series.state,
                 since_ms: now_ms,
@@ -350,7 +352,7 @@ impl Target {
                 }
             }
         }
-        shared.budgets.of(self.group).raw -= withdrawn.len();
+        shared.budgets.of(self.group).remove(Presence::Living, withdrawn.len());
         withdrawn
     }
 }
@@ -363,7 +365,7 @@ impl Absent {
 
     fn free_room(&mut self, group: u64, shared: &mut Shared) {
         if std::mem::take(&mut self.state.is_sent) {
-            shared.budgets.of(group).raw -= 1;
+            shared.budgets.of(group).remove(Presence::Ended, 1);
         }
         self.state.are_sums_sent = false;
         for id in std::mem::take(&mut self.held_sums) {
@@ -381,7 +383,7 @@ fn find_sums(plan: &mut Plan, birth: Birth, shared: &mut Shared) -> Vec<Input> {
         let find = || shared.sums.find(sum, birth, shared.sum_bytes_max);
         match *found[index as usize].get_or_insert_with(find) {
             Ok(sum) => {
-                shared.sums.sum(sum).add_input();
+                shared.sums.sum(sum).add_input(&mut shared.budgets);
                 inputs.push(Input { place, sum });
             }
             Err(reason) => {

@@ -1,5 +1,8 @@
 //! Decides which series of a target have room in its budget.
 //!
+//! A page that fits may use the room of any series that has ended. Another one may only use that of its own target, so that
+//! a failed scrape does not give the room of a healthy pod to one whose labels explode.
+//!
 //! Small metrics get room first, and a histogram gets it whole. In a full budget, a series that is sent loses its room only
 //! if its target is incomplete anyway, and only to a metric or a target that is at most half as large.
 
@@ -7,7 +10,7 @@ use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 
 use super::{Shared, Target};
-use crate::budgets::{Demand, Lender};
+use crate::budgets::{Demand, Excess, Lender, Presence};
 use crate::plan::Role;
 use crate::sums::{SumId, Sums};
 use crate::unit::{UNKNOWN_METRIC, Unit};
@@ -54,7 +57,7 @@ impl Target {
         }
         if !waits {
             if self.share_room(lacking, shared) {
-                withdrawn.extend(self.withdraw_excess(shared));
+                withdrawn.extend(self.withdraw_excess(now_ms, shared));
             }
             lacking = self.lacking(&shared.sums);
         }
@@ -78,9 +81,9 @@ impl Target {
     }
 
     /// Stops sending series while the group is above its limit. Returns the places of the raw ones.
-    pub(super) fn withdraw_excess(&mut self, shared: &mut Shared) -> Vec<(SeriesId, u32)> {
+    pub(super) fn withdraw_excess(&mut self, now_ms: i64, shared: &mut Shared) -> Vec<(SeriesId, u32)> {
         let mut withdrawn = Vec::new();
-        if shared.budgets.excess(self.group) == 0 {
+        if shared.budgets.excess(self.group, 0) == Excess::default() {
             return withdrawn;
         }
         let mut outputs = self.outputs(&shared.sums);
@@ -88,16 +91,19 @@ impl Target {
         outputs.retain(|one| one.is_sent);
         outputs.sort_by_key(|one| self.unit_of(one));
         for holder in self.holders(&outputs, &demands, &shared.sums) {
-            if shared.budgets.excess(self.group) == 0 {
-                break;
-            }
+            let excess = shared.budgets.excess(self.group, 0);
             match holder {
+                _ if excess == Excess::default() => break,
+                Holder::Absent(_) if excess.all == 0 => continue,
                 Holder::Absent(fingerprint) => {
                     let absent = self.absent.get_mut(&fingerprint);
                     absent.expect("it was listed").free_room(self.group, shared);
                 }
                 Holder::Unit(unit) => {
-                    withdrawn.extend(unit.iter().filter_map(|one| self.withdraw(one, shared)))
+                    for output in unit {
+                        withdrawn.extend(self.withdraw(output, shared));
+                        shared.budgets.note_displaced(self.group, now_ms);
+                    }
                 }
             }
             self.revision += 1;
@@ -122,17 +128,21 @@ impl Target {
             Vec::from_iter(lacking.chunk_by(|one, other| self.unit_of(one) == self.unit_of(other)));
         let demand = |unit: &[Output]| demands.of(self.unit_of(&unit[0]).0.metric);
         units.sort_by_cached_key(|unit| (demand(unit).size(), unit[0].sum.is_none(), unit[0].at));
-        let (mut room, mut own_spare) = (shared.budgets.room(self.group), largest.sent);
+        let not_of_others = shared.budgets.unused_room(self.group).saturating_add(whole.sent - whole.living);
+        let mut room = shared.budgets.room(self.group).min(not_of_others);
+        let mut own_spare = largest.sent;
         let mut granted = Vec::new();
         for unit in units {
             let missing = unit.len().saturating_sub(room);
+            let further = granted.len() + unit.len();
+            let missing_living = shared.budgets.excess(self.group, further).living;
             let budget = shared.budgets.of(self.group);
             // A histogram that has got a further bucket is completed, and a whole unit goes instead.
             if begun.contains(&self.unit_of(&unit[0]))
-                || largest.dwarfs(demand(unit)) && missing <= own_spare
+                || largest.dwarfs(demand(unit)) && missing <= own_spare && missing_living <= largest.living
             {
                 own_spare = own_spare.saturating_sub(missing);
-            } else if missing <= budget.lendable(whole, demand(unit)) {
+            } else if missing == 0 || budget.can_lend([whole, demand(unit)], missing, missing_living) {
                 budget.borrow(missing);
             } else {
                 continue;
@@ -141,7 +151,7 @@ impl Target {
             granted.extend_from_slice(unit);
         }
         self.grant(&granted, shared);
-        shared.budgets.excess(self.group) > 0
+        shared.budgets.excess(self.group, 0) != Excess::default()
     }
 
     /// Returns the absent series and the units in the order in which they give way. `sent` is sorted by its units.
@@ -183,7 +193,7 @@ impl Target {
             }
             raw += usize::from(sum.is_none());
         }
-        shared.budgets.of(self.group).raw += raw;
+        shared.budgets.of(self.group).add(Presence::Living, raw);
         self.revision += outputs.len() as u64;
     }
 
@@ -195,7 +205,7 @@ impl Target {
         }
         let (index, place) = output.at;
         self.groups[index].set_sent(place, false);
-        shared.budgets.of(self.group).raw -= 1;
+        shared.budgets.of(self.group).remove(Presence::Living, 1);
         Some((self.groups[index].id, place))
     }
 
@@ -243,6 +253,7 @@ impl Target {
             let demand = all.0.entry(metric(&run[0])).or_default();
             let sent = run.iter().filter(|one| one.is_sent).count();
             demand.sent += sent;
+            demand.living += sent;
             demand.dropped += run.len() - sent;
         }
         for absent in self.absent.values() {
@@ -272,6 +283,7 @@ impl Demands {
     fn whole(&self) -> Demand {
         Demand {
             sent: self.0.values().map(|one| one.sent).sum(),
+            living: self.0.values().map(|one| one.living).sum(),
             dropped: self.0.values().map(|one| one.dropped).sum(),
         }
     }

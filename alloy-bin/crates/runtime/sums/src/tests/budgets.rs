@@ -77,7 +77,7 @@ fn known_series_keep_arriving_and_new_ones_get_the_room_of_removed_targets() {
     assert_eq!(sent(&mut a, "1", "abxy"), "axy");
     assert_eq!(sent(&mut a, "3", "xyz"), "");
     assert_eq!(a.values("up/3"), "1");
-    // A failed scrape frees nothing.
+    // A failed scrape frees nothing for a page that does not fit.
     a.scrape("2", DOWN);
     assert_eq!(sent(&mut a, "3", "xyz"), "");
     assert_eq!(sent(&mut a, "2", "yx"), "xy");
@@ -100,10 +100,10 @@ fn known_series_keep_arriving_and_new_ones_get_the_room_of_removed_targets() {
 }
 
 #[test]
-fn a_series_that_leaves_a_living_target_keeps_its_room_for_twenty_minutes() {
+fn constant_churn_lets_twice_the_limit_into_the_store_in_twenty_minutes() {
     for (config, at_a_time) in raw_and_summed(25)
         .iter()
-        .flat_map(|one| [(one, 1), (one, 20)])
+        .flat_map(|one| [(one, 2), (one, 20), (one, 70)])
     {
         let mut a = Member::new("a", config);
         for step in 0..60 {
@@ -111,11 +111,11 @@ fn a_series_that_leaves_a_living_target_keeps_its_room_for_twenty_minutes() {
             a.write();
             a.time_ms += 30_000;
             if step == 39 {
-                assert_eq!((billed(&a, "id/"), live(&a, "ok/")), (20, 5), "{config}");
+                assert_eq!((billed(&a, "id/"), live(&a, "ok/")), (45, 5), "{config}");
                 assert!(a.problems().contains("the metric id g"), "{}", a.problems());
             }
         }
-        assert!((35..=40).contains(&billed(&a, "id/")), "{config}");
+        assert!((80..=90).contains(&billed(&a, "id/")), "{config}");
     }
 }
 
@@ -167,19 +167,71 @@ fn an_exploding_pod_takes_no_room_from_new_pods_nor_from_small_metrics() {
             "{config}: {}",
             explosion(1)
         );
-        assert!(live(&a, "ok/") + live(&a, "id") <= 40 && billed(&a, "id") <= 35);
+        assert!(live(&a, "ok/") + live(&a, "id") <= 40 && billed(&a, "id") <= 75);
     }
 }
 
 #[test]
-fn a_pod_that_is_down_gives_way_only_if_its_last_page_did_not_fit() {
-    for (ids, expected) in [(30, 5), (20, 0)] {
-        let mut a = Member::new("a", &config(25));
-        a.scrape("large", &with_ids(0..ids));
-        a.scrape("large", DOWN);
-        assert_eq!(a.scrape("new", &with_ids(0..0)).len(), expected);
-        a.scrape("large", DOWN);
-        assert_eq!(a.scrape("new", &with_ids(0..0)).len(), expected);
+fn an_upgrade_and_its_rollback_lose_no_series_of_a_service_that_fits() {
+    for config in raw_and_summed(50) {
+        let mut a = Member::new("a", &config);
+        for first in [0, 20, 0] {
+            for pod in ["1", "2"] {
+                a.scrape(pod, DOWN);
+                a.scrape(pod, &with_ids(first..first + 20));
+                assert_eq!(a.problems(), "", "{config}");
+            }
+            a.write();
+            assert_eq!((live(&a, "ok/"), live(&a, "id/")), (10, 40), "{config}");
+        }
+    }
+}
+
+#[test]
+fn new_pods_get_the_room_of_those_that_are_down_and_keep_it() {
+    for config in raw_and_summed(50) {
+        let mut a = Member::new("a", &config);
+        let mut scrape = |pods: [&'static str; 2], page: &str| {
+            pods.into_iter().for_each(|pod| drop(a.scrape(pod, page)));
+            a.write();
+            (live(&a, "ok/") + live(&a, "id/"), a.problems().is_empty())
+        };
+        let page = with_ids(0..20);
+        assert_eq!(scrape(["1", "2"], &page), (50, true));
+        assert_eq!(scrape(["1", "2"], DOWN), (0, true));
+        assert_eq!(scrape(["3", "4"], &page), (50, true));
+        assert_eq!(scrape(["1", "2"], &page), (50, false));
+        assert_eq!(scrape(["3", "4"], &page), (50, false));
+        a.remove("1");
+        a.remove("2");
+        assert_eq!(a.problems(), "", "{config}");
+    }
+}
+
+#[test]
+fn a_churning_pod_lends_no_room_that_a_healthy_one_would_have_to_give_up() {
+    let mut a = Member::new("a", &config(10));
+    a.scrape("bad", &page("abcdefghijklmnopqrstuvwxyz"));
+    a.scrape("bad", DOWN);
+    for _ in 0..2 {
+        assert_eq!(sent(&mut a, "1", "abcdefghi"), "abcdefghi");
+        assert!(sent(&mut a, "2", "abc").len() <= 1);
+        a.scrape("bad", DOWN);
+    }
+}
+
+#[test]
+fn series_that_come_back_and_displace_others_let_no_more_into_the_store() {
+    for config in raw_and_summed(3) {
+        let mut a = Member::new("a", &config);
+        for new in 'd'..='z' {
+            for paths in [format!("ab{new}"), format!("abc{new}"), "abc".to_owned()] {
+                a.scrape("1", &page(&paths));
+                a.write();
+                assert!(live(&a, "r/") <= 3);
+            }
+        }
+        assert!(billed(&a, "r/") <= 6, "{config}: {}", billed(&a, "r/"));
     }
 }
 
