@@ -72,6 +72,11 @@ impl Demand {
         self.sent + self.dropped
     }
 
+    /// Returns true if more series have ended than one upgrade ends. Room that others give up would add to the churn.
+    pub(crate) fn churns(self) -> bool {
+        self.sent - self.living > self.living + self.dropped
+    }
+
     /// Returns true if this gives way to another. The factor keeps two of the same size from taking turns.
     pub(crate) fn dwarfs(self, other: Demand) -> bool {
         self.size() >= 2 * other.size()
@@ -164,7 +169,15 @@ impl Budget {
     }
 
     /// Returns true if a metric of a target may take so much room from the lender, of which `living` is that of living series.
-    pub(crate) fn can_lend(&self, [whole, metric]: [Demand; 2], room: usize, living: usize) -> bool {
+    pub(crate) fn can_lend(
+        &self,
+        [whole, metric]: [Demand; 2],
+        room: usize,
+        living: usize,
+    ) -> bool {
+        if whole.churns() || metric.churns() {
+            return false;
+        }
         let has = |sent: usize, of: Demand| {
             self.lent + room <= sent && (living == 0 || self.lent + living <= of.living)
         };

@@ -287,6 +287,13 @@ impl Sum {
         }
     }
 
+    /// Takes the room away if no series needs it.
+    pub(crate) fn withdraw_if_unused(&mut self, budgets: &mut Budgets) {
+        if self.inputs == 0 && self.holders == 0 {
+            self.withdraw(budgets);
+        }
+    }
+
     fn presence(&self) -> Presence {
         match self.inputs {
             0 => Presence::Ended,

@@ -81,7 +81,10 @@ impl Target {
     pub(crate) fn new(beginning: Beginning, state: State, shared: &mut Shared) -> Self {
         let series = state.series.values();
         let sent = series.clone().filter(|series| series.is_sent).count();
-        shared.budgets.of(beginning.group).add(Presence::Ended, sent);
+        shared
+            .budgets
+            .of(beginning.group)
+            .add(Presence::Ended, sent);
         let absent = |(fingerprint, state)| {
             let absent = Absent {
                 state,
@@ -194,8 +197,7 @@ impl Target {
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        self.groups.iter().map(Followed::bytes).sum::<usize>()
-            + self.absent.len() * ABSENT_BYTES
+        self.groups.iter().map(Followed::bytes).sum::<usize>() + self.absent.len() * ABSENT_BYTES
     }
 
     /// Returns the state of all series.
@@ -279,7 +281,9 @@ impl Target {
     }
 
     fn resume(&self, group: &mut Followed, place: u32, mut absent: Absent, shared: &mut Shared) {
-        if group.places[place as usize].role != Role::Own && std::mem::take(&mut absent.state.is_sent) {
+        if group.places[place as usize].role != Role::Own
+            && std::mem::take(&mut absent.state.is_sent)
+        {
             group.set_sent(place, true);
             shared.budgets.of(self.group).change_to(Presence::Living);
         }
@@ -352,7 +356,10 @@ impl Target {
                 }
             }
         }
-        shared.budgets.of(self.group).remove(Presence::Living, withdrawn.len());
+        shared
+            .budgets
+            .of(self.group)
+            .remove(Presence::Living, withdrawn.len());
         withdrawn
     }
 }

@@ -81,7 +81,11 @@ impl Target {
     }
 
     /// Stops sending series while the group is above its limit. Returns the places of the raw ones.
-    pub(super) fn withdraw_excess(&mut self, now_ms: i64, shared: &mut Shared) -> Vec<(SeriesId, u32)> {
+    pub(super) fn withdraw_excess(
+        &mut self,
+        now_ms: i64,
+        shared: &mut Shared,
+    ) -> Vec<(SeriesId, u32)> {
         let mut withdrawn = Vec::new();
         if shared.budgets.excess(self.group, 0) == Excess::default() {
             return withdrawn;
@@ -96,8 +100,13 @@ impl Target {
                 _ if excess == Excess::default() => break,
                 Holder::Absent(_) if excess.all == 0 => continue,
                 Holder::Absent(fingerprint) => {
-                    let absent = self.absent.get_mut(&fingerprint);
-                    absent.expect("it was listed").free_room(self.group, shared);
+                    let absent = self.absent.get_mut(&fingerprint).expect("it was listed");
+                    let held_sums = absent.held_sums.clone();
+                    absent.free_room(self.group, shared);
+                    // If these kept their room until the next write, more series than the excess would give way.
+                    for id in held_sums {
+                        shared.sums.sum(id).withdraw_if_unused(&mut shared.budgets);
+                    }
                 }
                 Holder::Unit(unit) => {
                     for output in unit {
@@ -128,7 +137,10 @@ impl Target {
             Vec::from_iter(lacking.chunk_by(|one, other| self.unit_of(one) == self.unit_of(other)));
         let demand = |unit: &[Output]| demands.of(self.unit_of(&unit[0]).0.metric);
         units.sort_by_cached_key(|unit| (demand(unit).size(), unit[0].sum.is_none(), unit[0].at));
-        let not_of_others = shared.budgets.unused_room(self.group).saturating_add(whole.sent - whole.living);
+        let not_of_others = shared
+            .budgets
+            .unused_room(self.group)
+            .saturating_add(whole.sent - whole.living);
         let mut room = shared.budgets.room(self.group).min(not_of_others);
         let mut own_spare = largest.sent;
         let mut granted = Vec::new();
@@ -139,10 +151,15 @@ impl Target {
             let budget = shared.budgets.of(self.group);
             // A histogram that has got a further bucket is completed, and a whole unit goes instead.
             if begun.contains(&self.unit_of(&unit[0]))
-                || largest.dwarfs(demand(unit)) && missing <= own_spare && missing_living <= largest.living
+                || largest.dwarfs(demand(unit))
+                    && !demand(unit).churns()
+                    && missing <= own_spare
+                    && missing_living <= largest.living
             {
                 own_spare = own_spare.saturating_sub(missing);
-            } else if missing == 0 || budget.can_lend([whole, demand(unit)], missing, missing_living) {
+            } else if missing == 0
+                || budget.can_lend([whole, demand(unit)], missing, missing_living)
+            {
                 budget.borrow(missing);
             } else {
                 continue;

@@ -120,6 +120,28 @@ fn constant_churn_lets_twice_the_limit_into_the_store_in_twenty_minutes() {
 }
 
 #[test]
+fn a_small_churn_beside_a_large_one_lets_no_more_into_the_store() {
+    for (config, pod) in raw_and_summed(50)
+        .iter()
+        .flat_map(|one| [(one, "1"), (one, "2")])
+    {
+        let mut a = Member::new("a", config);
+        for step in 0..30 {
+            let large = with_ids(40 * step..40 * step + 40);
+            let small = format!("# TYPE ids gauge\nids{{n=\"{step}\"}} 1\n");
+            if pod == "1" {
+                a.scrape(pod, &(large + &small));
+            } else {
+                a.scrape("1", &large);
+                a.scrape(pod, &small);
+            }
+            a.write();
+        }
+        assert_eq!(billed(&a, "id") + billed(&a, "ok/"), 100, "{config} {pod}");
+    }
+}
+
+#[test]
 fn an_exploding_pod_takes_no_room_from_new_pods_nor_from_small_metrics() {
     let names = |step: u32| {
         String::from_iter((0..10 * step).map(|n| format!("# TYPE id{n} gauge\nid{n} 1\n")))
@@ -167,7 +189,12 @@ fn an_exploding_pod_takes_no_room_from_new_pods_nor_from_small_metrics() {
             "{config}: {}",
             explosion(1)
         );
-        assert!(live(&a, "ok/") + live(&a, "id") <= 40 && billed(&a, "id") <= 75);
+        let (living, ids) = (live(&a, "ok/") + live(&a, "id"), billed(&a, "id"));
+        assert!(
+            living <= 40 && ids <= 75,
+            "{config}: {living} {ids} {}",
+            explosion(1)
+        );
     }
 }
 
