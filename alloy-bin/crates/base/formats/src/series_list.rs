@@ -98,6 +98,7 @@ pub struct SeriesList {
 struct Entry {
     key: SeriesKey,
     items: u32,
+    has_histogram: bool,
     /// The place of the whole field in the request.
     bytes: Range<usize>,
 }
@@ -121,9 +122,11 @@ impl SeriesList {
                 write_v2::request::TIMESERIES => SeriesKey::with_symbols(content, &symbols)?,
                 _ => return None,
             };
+            let rest = &content[labels_len(content)..];
             series.push(Entry {
                 key,
-                items: items(field.number, &content[labels_len(content)..]),
+                items: items(field.number, rest),
+                has_histogram: has_histogram(field.number, rest),
                 bytes,
             });
         }
@@ -137,6 +140,11 @@ impl SeriesList {
     /// Returns the series in the order of the request. A series can occur several times.
     pub fn keys(&self) -> impl ExactSizeIterator<Item = SeriesKey> {
         self.series.iter().map(|entry| entry.key)
+    }
+
+    /// Returns for each of [`SeriesList::keys`] whether it has a native histogram.
+    pub fn histograms(&self) -> impl Iterator<Item = bool> {
+        self.series.iter().map(|entry| entry.has_histogram)
     }
 
     /// Makes a request of the series at these places in [`SeriesList::keys`].
@@ -155,4 +163,15 @@ impl SeriesList {
             items,
         }
     }
+}
+
+/// Returns true if a series in the field with this number has a native histogram.
+fn has_histogram(number: u64, series: &[u8]) -> bool {
+    let histograms = match number {
+        write_request::TIMESERIES => time_series::HISTOGRAMS,
+        _ => write_v2::time_series::HISTOGRAMS,
+    };
+    Fields::of(series)
+        .flatten()
+        .any(|(field, _)| field == histograms)
 }

@@ -2,6 +2,9 @@
 
 use alloy_system::Reason;
 
+/// The answer of a Prometheus that runs without the feature `native-histograms`.
+pub(crate) const NO_HISTOGRAMS: &str = "native histograms are disabled";
+
 /// The reason for a refusal. It is used for counters and for the decision about the next step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rejection {

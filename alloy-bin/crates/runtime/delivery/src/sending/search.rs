@@ -25,6 +25,7 @@ use super::backoff::Tries;
 use super::delivery::{Closing, Delivery, Failure, Refused, Sent};
 use super::lane::{Lane, Pending};
 use crate::Rejection;
+use crate::refusals::rejection::NO_HISTOGRAMS;
 use alloy_formats::telemetry::is_shared_lane;
 
 /// The most requests of one search at the same time.
@@ -328,7 +329,11 @@ impl<'a> Search<'a> {
     async fn handle_refused(&mut self, part: Part, refused: &Refused) -> Result<(), Closing> {
         let is_too_large = refused.reason == Rejection::TooLarge && part.ids.len() > 1;
         let late_scrapes = self.scrapes_behind_marks(&part.ids, refused);
-        if !late_scrapes.is_empty() {
+        let histograms = self.refused_histograms(&part.ids, refused);
+        if !histograms.is_empty() {
+            self.give_up(&histograms, refused).await;
+            self.parts.push_front(Part::new(part.ids, part.group));
+        } else if !late_scrapes.is_empty() {
             self.give_up(&late_scrapes, refused).await;
             // The other items go back to the lane, which sends them together.
             self.parts.clear();
@@ -352,6 +357,13 @@ impl<'a> Search<'a> {
             self.split(&part, self.halves(&part.ids), Cause::Other);
         }
         Ok(())
+    }
+
+    /// Returns the native histograms among the items if the endpoint says that it takes none, so that nobody has to search for each.
+    fn refused_histograms(&self, ids: &[usize], refused: &Refused) -> Vec<usize> {
+        let takes_none = refused.written == 0 && refused.why.contains(NO_HISTOGRAMS);
+        let is_refused = |id: &usize| takes_none && self.items.all[*id].is_histogram;
+        ids.iter().copied().filter(is_refused).collect()
     }
 
     /// Returns true if the part may be refused for one slot that another member has scraped, too, and has other slots.

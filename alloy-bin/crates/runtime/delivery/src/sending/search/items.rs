@@ -22,6 +22,8 @@ pub(super) struct Item {
     pub(super) time_ms: i64,
     /// The number of the message and the time of a point of OTLP, which rises with the items. It is 0 for other items.
     pub(super) moment: u32,
+    /// True for a native histogram of remote write.
+    pub(super) is_histogram: bool,
     pub(super) is_settled: bool,
     record: u32,
     /// The place in the record's content.
@@ -87,6 +89,7 @@ impl<'a> Items<'a> {
             },
             time_ms: pending.piece.newest_ms,
             moment: 0,
+            is_histogram: false,
             is_settled: false,
             record: self.records.len() as u32,
             place: 0,
@@ -257,9 +260,12 @@ impl Content {
             time_ms,
             ..whole
         };
-        let sample = |key: SeriesKey| item(key.metric(), key.labels(), whole.time_ms);
+        let sample = |(key, is_histogram): (SeriesKey, bool)| Item {
+            is_histogram,
+            ..item(key.metric(), key.labels(), whole.time_ms)
+        };
         match self {
-            Content::Series(list) => list.keys().map(sample).collect(),
+            Content::Series(list) => list.keys().zip(list.histograms()).map(sample).collect(),
             Content::Lines(list) => {
                 let line = |(stream, time_ms)| item(stream, stream, time_ms);
                 list.keys().into_iter().map(line).collect()
@@ -277,7 +283,10 @@ impl Content {
                 list.keys().into_iter().map(of_key).collect()
             }
             Content::Parts(parts) if whole.order == Order::Series => {
-                let key = |part: &Part| SeriesList::read(&part.body)?.keys().next();
+                let key = |part: &Part| {
+                    let list = SeriesList::read(&part.body)?;
+                    list.keys().zip(list.histograms()).next()
+                };
                 let keys = parts.iter().map(key);
                 keys.map(|key| key.map_or(whole, sample)).collect()
             }
