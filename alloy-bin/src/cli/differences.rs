@@ -44,8 +44,8 @@ const DIFFERENCES: &[(&str, When, &str)] = &[
     ),
     (
         "prometheus.scrape",
-        When::With("honor_metadata"),
-        "A series that `prometheus.relabel` renames loses its type and help",
+        When::Without("honor_metadata"),
+        "Counters and histograms keep their types in `otelcol.receiver.prometheus`",
     ),
     (
         "prometheus.operator.*",
@@ -79,6 +79,11 @@ const DIFFERENCES: &[(&str, When, &str)] = &[
         "prometheus.remote_write",
         When::Always,
         "Samples that are only in Alloy's WAL are not sent. Let Alloy send them before you stop it",
+    ),
+    (
+        "prometheus.remote_write",
+        When::Always,
+        "Native histograms are sent unless `send_native_histograms` is `false`",
     ),
     (
         "loki.write",

@@ -23,6 +23,7 @@ mod leaving;
 mod limits;
 mod liveness;
 mod log_sources;
+mod metric_types;
 mod no_clouds;
 mod one_writer;
 mod operating;

@@ -36,9 +36,7 @@ CONFIG, FEATURES = (
     "{storage: {exemplars: {max_exemplars: 100000}}, otlp: {promote_scope_metadata: true}}",
     "native-histograms,exemplar-storage",
 )
-PROMETHEUS = Prometheus(
-    "prometheus", CONFIG, f"--enable-feature={FEATURES}", more="send_native_histograms = true"
-)
+PROMETHEUS = Prometheus("prometheus", CONFIG, f"--enable-feature={FEATURES}")
 PEER = Prometheus(
     "peer",
     CONFIG,

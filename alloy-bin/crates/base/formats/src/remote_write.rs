@@ -65,8 +65,7 @@ pub struct RemoteWriteEncoder {
     sends: Sends,
 }
 
-/// The data that an endpoint accepts in addition to plain samples. The default is the same as in
-/// Alloy.
+/// The data that an endpoint accepts in addition to plain samples. The default is all of it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Sends {
     /// Send exemplars with their samples (`send_exemplars`).
@@ -79,7 +78,7 @@ impl Default for Sends {
     fn default() -> Self {
         Sends {
             exemplars: true,
-            native_histograms: false,
+            native_histograms: true,
         }
     }
 }
@@ -191,6 +190,7 @@ impl RemoteWriteEncoder {
             help,
             unit,
             metric_type,
+            ..
         } in metadata
         {
             put_message(piece, REQUEST_METADATA, 128, |out| {
@@ -352,6 +352,7 @@ mod tests {
             help: "h".to_owned(),
             unit: "bytes".to_owned(),
             metric_type: MetricType::StateSet,
+            is_internal: false,
         };
         let mut piece = Vec::new();
         RemoteWriteEncoder::encode_metadata(&[metadata, Metadata::default()], &mut piece);

@@ -146,6 +146,7 @@ impl<'a, 'm> Request<'a, 'm> {
         let external = external.as_ref().iter_bytes().map(known).collect();
         let families = metadata
             .iter()
+            .filter(|about| !about.is_internal)
             .map(|about| (about.family.as_bytes(), about))
             .collect();
         let (series, before, references) = (Vec::new(), Vec::new(), Vec::new());

@@ -17,11 +17,11 @@ use std::hash::Hasher as _;
 
 use twox_hash::XxHash64;
 
-use self::families::{Family, FamilyMetadata, Shape};
+use self::families::{Family, FamilyMetadata, SampleFamily, Shape};
 use self::points::Point;
 use super::attributes::AnyValue;
 use super::build::{NewAttributes, NewResource, NewScope, new_otlp_metrics};
-use alloy_formats::telemetry::{LabelsRef, OtlpBatch, SampleBatch};
+use alloy_formats::telemetry::{LabelsRef, OtlpBatch, Sample, SampleBatch};
 
 /// The scope of metrics that name none, as in the Collector's receiver.
 const SCOPE: &str = "otelcol/prometheusreceiver";
@@ -61,6 +61,8 @@ pub fn prometheus_to_otlp(batch: &SampleBatch, version: &str) -> (OtlpBatch, u64
         match of("__name__") {
             "" => dropped += 1,
             "target_info" => resource.more = described(labels),
+            // OTLP has no earlier times.
+            _ if sample.timestamp_ms <= 0 => dropped += 1,
             name => {
                 let id = ScopeId {
                     name: of("otel_scope_name"),
@@ -71,10 +73,13 @@ pub fn prometheus_to_otlp(batch: &SampleBatch, version: &str) -> (OtlpBatch, u64
                 if name == "otel_scope_info" {
                     scope.attributes = described(labels);
                 } else {
-                    dropped += u64::from(!scope.add(&known, name, &sample));
+                    scope.add(&known, name, sample);
                 }
             }
         }
+    }
+    for scope in resources.iter_mut().flat_map(|one| &mut one.scopes) {
+        scope.dissolve_incomplete(&known);
     }
     let resources: Vec<NewResource<'_>> = resources
         .iter()
@@ -195,25 +200,36 @@ impl<'b> Resource<'b> {
 }
 
 impl<'b> Scope<'b> {
-    /// Adds a sample to its family. Returns false if it does not fit.
-    fn add(
-        &mut self,
-        known: &FamilyMetadata<'b>,
-        name: &'b str,
-        sample: &alloy_formats::telemetry::Sample<'b>,
-    ) -> bool {
-        let found = known.family(name, sample);
+    /// Adds a sample to its family, or by itself if it cannot be a part of that.
+    fn add(&mut self, known: &FamilyMetadata<'b>, name: &'b str, sample: Sample<'b>) {
+        let found = known.family(name, &sample);
+        if found.fits(&sample) {
+            self.add_to(&found, sample);
+        } else {
+            self.add_to(&found.alone(name), sample);
+        }
+    }
+
+    /// Makes metrics of their own of the samples that form no histogram or summary, as when a rule has dropped the count.
+    fn dissolve_incomplete(&mut self, known: &FamilyMetadata<'b>) {
+        let families = self.families.iter_mut();
+        for sample in Vec::from_iter(families.flat_map(Family::take_incomplete)) {
+            let name = sample.labels.get("__name__").unwrap_or_default();
+            self.add_to(&known.family(name, &sample).alone(name), sample);
+        }
+    }
+
+    fn add_to(&mut self, found: &SampleFamily<'b>, sample: Sample<'b>) {
         let place = *self
             .places
             .entry((found.name, found.shape))
             .or_insert_with(|| {
-                self.families.push(Family::new(&found));
+                self.families.push(Family::new(found));
                 self.families.len() - 1
             });
-        let family = &mut self.families[place];
-        let (series, bound) = (series(sample.labels, found.shape), found.shape.bound());
-        let point = family.point(series, || Point::new(sample, bound));
-        point.add(found.role, sample)
+        let key = (series(sample.labels, found.shape), sample.timestamp_ms);
+        let point = self.families[place].point(key, || Point::new(&sample, found.shape));
+        point.add(found.role, sample);
     }
 }
 

@@ -270,6 +270,7 @@ impl Translation<'_> {
                 help,
                 unit,
                 metric_type,
+                is_internal: false,
             });
         }
     }
@@ -616,6 +617,7 @@ impl Translation<'_> {
             help,
             unit: String::new(),
             metric_type,
+            is_internal: false,
         });
     }
 

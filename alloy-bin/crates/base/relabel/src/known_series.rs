@@ -3,12 +3,30 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use super::Relabeler;
-use alloy_formats::telemetry::{ByGroup, KnownSamples, Lanes, SampleBatch, SeriesId};
+use super::{NewRenames, Relabeler, Renames, renames};
+use alloy_formats::SharedValues;
+use alloy_formats::telemetry::{ByGroup, KnownSamples, Lanes, Metadata, SampleBatch, SeriesId};
 
 /// The results for the groups of each source.
 #[derive(Default)]
-pub(super) struct KnownSeries(Mutex<Lanes<ByGroup<KeptSeries>>>);
+pub(super) struct KnownSeries {
+    sources: Mutex<Lanes<Source>>,
+    renamed: Mutex<SharedValues<RenamedMetadata>>,
+}
+
+#[derive(Default)]
+struct Source {
+    groups: ByGroup<KeptSeries>,
+    /// The metadata of the last batch, which is kept for the next one.
+    renamed: Option<Arc<RenamedMetadata>>,
+}
+
+/// The metadata of a batch in which the rules rename metrics. Sources with the same metadata and renames share it.
+struct RenamedMetadata {
+    /// The original's address is a part of the key, so it must not be reused.
+    _before: Arc<Vec<Metadata>>,
+    after: Arc<Vec<Metadata>>,
+}
 
 /// The series that the rules keep of a group.
 struct KeptSeries {
@@ -17,6 +35,7 @@ struct KeptSeries {
     runs: Box<[Run]>,
     /// The number of series before the rules.
     count: usize,
+    renames: Renames,
 }
 
 /// Consecutive series that are kept.
@@ -28,15 +47,40 @@ struct Run {
 }
 
 impl KnownSeries {
-    fn lock(&self) -> MutexGuard<'_, Lanes<ByGroup<KeptSeries>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Lanes<Source>> {
+        self.sources.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the metadata for a batch with these groups. `None`: the rules rename none of their metrics.
+    fn renamed(
+        &self,
+        before: &Arc<Vec<Metadata>>,
+        groups: &[(SeriesId, KeptSeries)],
+    ) -> Option<Arc<RenamedMetadata>> {
+        let all = groups.iter().map(|(_, kept)| &kept.renames);
+        let hashes = all.clone().map(Renames::hash).filter(|hash| *hash != 0);
+        let key = (
+            Arc::as_ptr(before).addr(),
+            hashes.reduce(u64::wrapping_add)?,
+        );
+        let mut known = self.renamed.lock().unwrap_or_else(PoisonError::into_inner);
+        known.get(&key).or_else(|| {
+            let mut after = before.to_vec();
+            renames::apply(all.flat_map(Renames::pairs), &mut after);
+            let renamed = Arc::new(RenamedMetadata {
+                _before: before.clone(),
+                after: Arc::new(after),
+            });
+            known.insert(&key, &renamed);
+            Some(renamed)
+        })
     }
 
     /// Returns the number of series in all groups.
     pub(super) fn series(&self) -> usize {
         self.lock()
             .values()
-            .flat_map(ByGroup::values)
+            .flat_map(|source| source.groups.values())
             .map(|kept| kept.count)
             .sum()
     }
@@ -63,6 +107,7 @@ impl Relabeler {
         let (mut results, mut kept_groups, mut hits) = (Vec::new(), Vec::new(), 0);
         for group in groups.iter() {
             let (kept, labels) = match known
+                .groups
                 .take(group.series)
                 .filter(|kept| kept.count == group.points.len())
             {
@@ -86,10 +131,13 @@ impl Relabeler {
             }
             results.push((group.series, kept));
         }
-        known.put(results);
+        let metadata = batch.shared_metadata();
+        known.renamed = metadata.and_then(|before| self.known.renamed(before, &results));
+        let renamed = known.renamed.as_ref().map(|renamed| &renamed.after);
+        let metadata = renamed.or(metadata).cloned();
+        known.groups.put(results);
         self.known.lock().insert(batch.source(), known, now);
-        let mut kept =
-            SampleBatch::of_groups(batch.lane(), kept_groups, batch.shared_metadata().cloned());
+        let mut kept = SampleBatch::of_groups(batch.lane(), kept_groups, metadata);
         kept.set_source(batch.source());
         self.figures.count(batch.len(), hits, kept.len());
         kept
@@ -97,7 +145,7 @@ impl Relabeler {
 
     /// Does the same as [`relabel`](Relabeler::relabel) for series that do not come again: without the cache and the counters.
     pub fn relabel_once(&self, batch: &SampleBatch) -> SampleBatch {
-        self.apply_to_part(batch, |_| {})
+        self.apply_to_part(batch, &mut NewRenames::default(), |_| {})
     }
 
     /// Runs the rules on the series of a new group. The result has their new labels, unless the group is read in parts. `None`:
@@ -107,8 +155,9 @@ impl Relabeler {
         group: &KnownSamples,
     ) -> Option<(KeptSeries, Option<Arc<SampleBatch>>)> {
         let (mut runs, mut labels, mut count, mut kept_count) = (Vec::<Run>::new(), None, 0, 0);
+        let mut renames = NewRenames::default();
         let fits = group.for_each_part(&mut |part| {
-            let kept = self.apply_to_part(part, |index| {
+            let kept = self.apply_to_part(part, &mut renames, |index| {
                 let place = count + index;
                 match runs.last_mut() {
                     Some(last) if last.end == place => last.end += 1,
@@ -129,6 +178,7 @@ impl Relabeler {
                     series: SeriesId::new(),
                     runs: runs.into(),
                     count: count as usize,
+                    renames: Renames::default().with(renames),
                 },
                 labels,
             )
@@ -137,13 +187,22 @@ impl Relabeler {
 
     /// Returns the series that are kept, and passes their indices to `note_kept`. This bypasses the cache of single series, which
     /// would keep their labels.
-    fn apply_to_part(&self, series: &SampleBatch, mut note_kept: impl FnMut(u32)) -> SampleBatch {
+    fn apply_to_part(
+        &self,
+        series: &SampleBatch,
+        renames: &mut NewRenames,
+        mut note_kept: impl FnMut(u32),
+    ) -> SampleBatch {
         let mut labels = SampleBatch::with_room_of(series);
         for (index, sample) in (0..).zip(series.iter()) {
             if let Some(kept) = self.outcome(sample.labels).labels(sample.labels) {
                 note_kept(index);
+                renames.note_series(sample.labels, kept);
                 labels.push_as(kept, &sample);
             }
+        }
+        if let Some(metadata) = renames.applied_to(series.metadata()) {
+            labels.set_metadata(metadata);
         }
         labels
     }
@@ -186,6 +245,40 @@ mod tests {
     use super::*;
     use crate::CacheLimit;
     use crate::tests::rules;
+
+    #[test]
+    fn renamed_metrics_keep_their_types_in_batches_of_any_form() {
+        use alloy_formats::telemetry::MetricType::{Counter, Histogram};
+        let rule = "source_labels = [\"as\"]\nregex = \"(.+)\"\ntarget_label = \"__name__\"";
+        let (rules, none) = (rules(&[rule]).unwrap(), Labels::new::<&str, &str>([]));
+        let relabeler = Arc::new(Relabeler::new(rules, none, CacheLimit::Entries(100)));
+        let mut plain = SampleBatch::new(3);
+        for (name, new) in [("a_total", "x"), ("h_bucket", "y_bucket"), ("h_count", "n")] {
+            plain.push([("__name__", name), ("as", new)], 1, 1.0);
+        }
+        for (family, metric_type) in [("a", Counter), ("h", Histogram)] {
+            plain.add_metadata(Metadata {
+                family: family.to_owned(),
+                metric_type,
+                ..Metadata::default()
+            });
+        }
+        let (mut first, labels) = (plain.clone(), plain.clone());
+        first.set_series_id(SeriesId::new());
+        let read = Arc::new(move || labels.clone());
+        let again = SampleBatch::again(3, SeriesId::new(), vec![(2, 1.0); 3], read);
+        for batch in [&plain, &plain, &first, &first, &again, &again] {
+            let kept = relabeler.relabel_known(batch, Instant::now());
+            let new = kept.metadata()[2..].iter();
+            assert_eq!(
+                Vec::from_iter(new.map(|about| (&*about.family, about.metric_type))),
+                [("n", Counter), ("x", Counter), ("y", Histogram)]
+            );
+        }
+        let [one, other] = [(); 2].map(|()| relabeler.relabel_known(&first, Instant::now()));
+        let address = |batch: &SampleBatch| batch.shared_metadata().map(Arc::as_ptr);
+        assert_eq!(address(&one), address(&other));
+    }
 
     #[test]
     fn known_series_are_kept_or_dropped_as_before() {

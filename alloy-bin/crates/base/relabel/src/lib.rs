@@ -8,6 +8,7 @@
 //! | `explained.rs` | the effect of each rule on one set of labels, for status pages |
 //! | `series_cache.rs` | the result for each series, so that the rules run only once per series |
 //! | `known_series.rs` | the results for groups of series that come again |
+//! | `renames.rs` | the metadata of metrics that rules have renamed |
 //! | `selector.rs` | PromQL's selectors of series |
 //!
 //! Source: <https://prometheus.io/docs/prometheus/latest/configuration/configuration/#relabel_config>.
@@ -18,6 +19,7 @@ mod explained;
 mod known_series;
 mod label_set;
 mod pattern;
+mod renames;
 mod rules;
 mod selector;
 mod series_cache;
@@ -25,6 +27,7 @@ mod series_cache;
 pub use alloy_go_compat::regex::go_regex;
 pub use explained::{Explained, Labels, Step};
 pub use label_set::LabelSet;
+pub use renames::{NewRenames, Renames};
 pub use rules::Rules;
 pub use series_cache::{CacheLimit, Outcome, Relabeler};
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use super::known_series::KnownSeries;
-use super::{LabelSet, Rules};
+use super::{LabelSet, NewRenames, Rules};
 use alloy_formats::ByHash;
 use alloy_formats::telemetry::{Labels, LabelsRef, STALE_NAN, SampleBatch, metrics};
 
@@ -148,6 +148,7 @@ impl Relabeler {
     pub(super) fn relabel_cached(&self, batch: &SampleBatch, now: Instant) -> (SampleBatch, usize) {
         let mut kept = SampleBatch::with_room_of(batch);
         let (mut hits, mut change) = (0, 0);
+        let (metadata, mut renames) = (batch.metadata(), NewRenames::default());
         let index = batch.lane() % SHARDS as u64;
         let mut shard = self.shards[index as usize]
             .lock()
@@ -175,6 +176,9 @@ impl Relabeler {
             slot.seen = true;
             if let Some(labels) = slot.outcome.labels(sample.labels) {
                 kept.push_as(labels, &sample);
+                if !metadata.is_empty() && matches!(slot.outcome, Outcome::Changed(_)) {
+                    renames.note_series(sample.labels, labels);
+                }
             }
             if sample.value.to_bits() == STALE_NAN.to_bits() {
                 shard.remove(place);
@@ -185,6 +189,9 @@ impl Relabeler {
         // The sum over all shards never goes below zero, because each shard subtracts only entries
         // that it has added.
         self.entries.fetch_add(change as usize, Relaxed);
+        if let Some(metadata) = renames.applied_to(metadata) {
+            kept.set_metadata(metadata);
+        }
         (kept, hits)
     }
 

@@ -113,6 +113,10 @@ impl Consumer<SampleBatch> for Bridge {
         Ok(())
     }
 
+    fn needs_types(&self) -> bool {
+        true
+    }
+
     async fn durable(&self) {
         self.output().durable().await;
     }

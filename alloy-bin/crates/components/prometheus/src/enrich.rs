@@ -154,6 +154,10 @@ impl Consumer<SampleBatch> for Receiver {
         self.now().next.destination()
     }
 
+    fn needs_types(&self) -> bool {
+        self.now().next.needs_types()
+    }
+
     fn paths(&self) -> Option<Vec<SeriesPath>> {
         self.now().next.paths()
     }

@@ -185,6 +185,10 @@ impl Consumer<SampleBatch> for Receiver {
         ))
     }
 
+    fn needs_types(&self) -> bool {
+        self.now().next.needs_types()
+    }
+
     fn paths(&self) -> Option<Vec<SeriesPath>> {
         let now = self.now();
         let extend = |path: SeriesPath| path.after(now.relabeler.rules());

@@ -89,6 +89,11 @@ pub trait Consumer<B>: Send + Sync + 'static {
         Some(String::new())
     }
 
+    /// True if the consumer, or one behind it, converts samples according to the types of their metrics.
+    fn needs_types(&self) -> bool {
+        false
+    }
+
     /// Returns the ways of series to the endpoints of remote write. `None` means that a component is being replaced.
     #[doc(hidden)]
     fn paths(&self) -> Option<Vec<SeriesPath>> {

@@ -79,6 +79,11 @@ impl<B: Sync + 'static> Fanout<B> {
         Some(paths.collect::<Option<Vec<_>>>()?.concat())
     }
 
+    /// True if one of the receivers needs the types of metrics; see [`Consumer::needs_types`].
+    pub fn needs_types(&self) -> bool {
+        self.receivers.iter().any(|receiver| receiver.needs_types())
+    }
+
     /// True if one of the receivers joins lines; see [`Consumer::joins`].
     pub fn joins(&self) -> bool {
         self.receivers.iter().any(|receiver| receiver.joins())

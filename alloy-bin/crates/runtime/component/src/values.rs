@@ -161,6 +161,12 @@ impl<B: Shown + Sync + 'static> Consumer<B> for Gate<B> {
         now?.destination()
     }
 
+    fn needs_types(&self) -> bool {
+        // The component that replaces this one may need them.
+        let now = self.inside.borrow().clone();
+        now.is_none_or(|consumer| consumer.needs_types())
+    }
+
     fn paths(&self) -> Option<Vec<crate::internal::SeriesPath>> {
         let now = self.inside.borrow().clone();
         now?.paths()

@@ -68,7 +68,7 @@ mod waiting;
 pub use fetch::{Compression, Fetcher, Limits};
 pub use metrics::{ScrapeMetrics, ScrapeMetrics as ScrapeFigures};
 pub use page::PageError;
-pub use policy::{LabelPolicy, NamePolicy, Policy, TimestampPolicy};
+pub use policy::{LabelPolicy, MetadataAudience, NamePolicy, Policy, TimestampPolicy};
 pub use schedule::now_ms;
 pub use series_rules::SeriesRules;
 pub use settings::Settings;

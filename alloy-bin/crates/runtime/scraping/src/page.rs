@@ -9,7 +9,6 @@
 //! | `creations.rs` | the times at which new series were created |
 //! | `exemplars.rs` | each exemplar once |
 //! | `metadata.rs` | type, help and unit, which similar targets share |
-//! | `renames.rs` | the names that rules have given to metrics |
 
 mod creations;
 mod exemplars;
@@ -18,7 +17,6 @@ mod line;
 mod metadata;
 mod new_series;
 mod reader;
-mod renames;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -29,7 +27,6 @@ pub(crate) use self::known_lines::{FoundSamples, State};
 pub(crate) use self::line::Line;
 pub(crate) use self::new_series::NewSeries;
 use self::reader::Reader;
-pub(crate) use self::renames::Renames;
 use super::body::Body;
 use super::group::Group;
 use super::policy::{Policy, TimestampPolicy};
@@ -38,9 +35,10 @@ use super::shape::Shapes;
 use super::target_labels::TargetLabels;
 use alloy_formats::telemetry::{Metadata, SampleBatch};
 use alloy_formats::{
-    ByHash, Format, Item, PageSink, ParseError, ProtobufError, ProtobufParser, TextFormat, TextParser,
-    parse_text,
+    ByHash, Format, Item, PageSink, ParseError, ProtobufError, ProtobufParser, TextFormat,
+    TextParser, parse_text,
 };
+pub(crate) use alloy_relabel::Renames;
 
 /// The reason why a page was refused.
 #[derive(Debug, thiserror::Error)]
@@ -187,10 +185,11 @@ impl Reading<'_> {
                     ..
                 } = reader;
                 let renames = renames.with(renamed);
-                let metadata = self
-                    .policy
-                    .metadata
-                    .then(|| statements.metadata(&renames, |sink| self.parse(page, sink)));
+                let metadata = self.policy.metadata.then(|| {
+                    statements.metadata(&renames, self.policy.audience, |sink| {
+                        self.parse(page, sink)
+                    })
+                });
                 return Ok(Found {
                     known: known.found,
                     new,

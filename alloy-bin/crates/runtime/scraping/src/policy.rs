@@ -33,6 +33,17 @@ pub enum NamePolicy {
     Utf8,
 }
 
+/// The receivers that get the metadata of pages.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MetadataAudience {
+    /// No receiver gets it (`honor_metadata = false`).
+    Nobody,
+    /// Only the conversion to OTLP gets it, which needs the types (the default).
+    Otlp,
+    /// Remote write sends it, too (`honor_metadata = true`).
+    All,
+}
+
 /// The rules for accepting pages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Policy {
@@ -48,8 +59,9 @@ pub struct Policy {
     /// The form in which histograms are read (`scrape_native_histograms`,
     /// `scrape_classic_histograms`).
     pub histograms: Histograms,
-    /// True if the type, help text and unit of metric families are passed on with the samples
-    /// (`honor_metadata`).
+    /// The receivers that get the type, help text and unit of metric families.
+    pub audience: MetadataAudience,
+    /// True if that metadata is read. Each scrape decides this from the audience, the receivers and the sums.
     pub metadata: bool,
     /// True if the times at which series were created are read. Sums need them.
     pub creations: bool,
@@ -76,6 +88,7 @@ impl Default for Policy {
             names: NamePolicy::Legacy,
             tracks_timestamps: false,
             histograms: Histograms::Classic,
+            audience: MetadataAudience::Otlp,
             metadata: false,
             creations: false,
             bucket_limit: 0,

@@ -8,6 +8,7 @@ use std::time::Duration;
 use alloy_formats::ByHash;
 use alloy_formats::telemetry::SampleBatch;
 
+use super::policy::MetadataAudience;
 use super::target_labels::TargetLabels;
 
 /// The rules of one component, with the state that its targets share.
@@ -57,8 +58,8 @@ pub struct Start<'a> {
     pub interval: Duration,
     /// The fingerprints of the series that the agent writes itself, such as `up`.
     pub own: Vec<u64>,
-    /// True if the receivers want the metadata of pages.
-    pub keeps_metadata: bool,
+    /// The receivers that get the metadata of pages.
+    pub audience: MetadataAudience,
     /// The series of the target's last page, as far as they are known. Their values have no meaning.
     pub series: SampleBatch,
     /// The state of the last run, if that had a reducer.

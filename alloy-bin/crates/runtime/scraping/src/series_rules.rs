@@ -150,7 +150,7 @@ mod tests {
             all.collect::<Vec<_>>().join(" ")
         };
         let own = "a Counter A. h Histogram H. g Gauge G.";
-        let renamed = format!("{own} x Counter A. y Histogram H.");
+        let renamed = format!("{own} requests Counter H. x Counter A. y Histogram H.");
         let mut series = KnownSeries::default();
         // The second time, the rules do not run, because the series are known.
         assert_eq!(families(&mut series, page, &rules), renamed);

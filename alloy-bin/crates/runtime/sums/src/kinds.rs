@@ -94,6 +94,7 @@ impl<'a> Types<'a> {
             help: stated.help,
             unit: if has_unit { stated.unit } else { String::new() },
             metric_type,
+            is_internal: stated.is_internal,
         }
     }
 }

@@ -16,6 +16,7 @@ use alloy_formats::telemetry::{
     CUSTOM_BUCKETS_SCHEMA, KnownSamples, Labels, LabelsRef, Metadata, NativeHistogram, Place,
     STALE_NAN, SampleBatch,
 };
+use alloy_scraping::MetadataAudience;
 
 /// The meaning of each place of a group.
 #[derive(Default)]
@@ -92,7 +93,7 @@ pub(crate) struct Planner<'a> {
     /// The fingerprints of series such as `up`.
     pub(crate) own: &'a [u64],
     pub(crate) knowledge: Knowledge<'a>,
-    pub(crate) keeps_metadata: bool,
+    pub(crate) audience: MetadataAudience,
     pub(crate) paths: &'a [SeriesPath],
     /// Gets true for each rule that has a series.
     pub(crate) used_rules: &'a [AtomicBool],
@@ -235,8 +236,11 @@ impl Planner<'_> {
                 draft.plan.note(Remark::PartDropped, labels.as_ref());
             }
             let family = match &self.knowledge {
-                Knowledge::Page(types) if self.keeps_metadata => {
-                    Some(Arc::new(types.family_of_sum(of_series, &rule.suffix, kind)))
+                Knowledge::Page(types) if self.audience != MetadataAudience::Nobody => {
+                    Some(Arc::new(Metadata {
+                        is_internal: self.audience != MetadataAudience::All,
+                        ..types.family_of_sum(of_series, &rule.suffix, kind)
+                    }))
                 }
                 _ => None,
             };

@@ -18,6 +18,7 @@ use crate::target::{Beginning, Reduced, Shared, Target};
 use alloy_component::internal::{SeriesPath, long_work};
 use alloy_component::{Condition, discard};
 use alloy_formats::telemetry::{KnownSamples, Labels, SampleBatch, SeriesId};
+use alloy_scraping::MetadataAudience::{self, Nobody};
 use alloy_scraping::internal::{
     Arrival, BatchKind, Reducer, ScrapeResult, Start, StateDetail, TargetReducer,
 };
@@ -47,7 +48,7 @@ struct Run {
     /// The labels that name the target's group.
     group: Labels,
     own: Vec<u64>,
-    keeps_metadata: bool,
+    audience: MetadataAudience,
     /// The groups of the last batch.
     known: Vec<SeriesId>,
     /// The ways to the endpoints for which these were planned.
@@ -77,7 +78,7 @@ impl Reducer for Rules {
 
     fn preview(&self, page: &SampleBatch, own: &[u64]) -> SampleBatch {
         let (groups, mut sent) = (page.groups().unwrap_or_default(), SampleBatch::default());
-        for (group, plan) in self.plan(groups.iter(), (own, false), Knowledge::Page(types(page))) {
+        for (group, plan) in self.plan(groups.iter(), (own, Nobody), Knowledge::Page(types(page))) {
             let raw = group
                 .samples()
                 .filter(|(place, _)| plan.roles[*place as usize] != Role::Summed);
@@ -97,7 +98,11 @@ impl Rules {
         let has_state = last_state.is_some();
         let mut state = last_state.unwrap_or_default();
         let groups = start.series.groups().unwrap_or_default();
-        let plans = self.plan(groups.iter(), (&start.own, false), Knowledge::State(&state));
+        let plans = self.plan(
+            groups.iter(),
+            (&start.own, Nobody),
+            Knowledge::State(&state),
+        );
         let plans = Vec::from_iter(plans.into_iter().map(|(_, plan)| plan));
         if !has_state {
             // The last run had no rules, so it has sent all series.
@@ -164,7 +169,7 @@ impl Rules {
             number,
             group,
             own: start.own,
-            keeps_metadata: start.keeps_metadata,
+            audience: start.audience,
             known: Vec::new(),
             paths: locked.paths.clone(),
             is_awaited,
@@ -211,7 +216,7 @@ impl Rules {
     fn plan<'a>(
         &self,
         groups: impl Iterator<Item = &'a KnownSamples>,
-        (own, keeps_metadata): (&[u64], bool),
+        (own, audience): (&[u64], MetadataAudience),
         knowledge: Knowledge<'_>,
     ) -> Vec<(&'a KnownSamples, Plan)> {
         let (paths, sum_bytes_max) = {
@@ -224,7 +229,7 @@ impl Rules {
             part: &self.engine.part,
             own,
             knowledge,
-            keeps_metadata,
+            audience,
             paths: &paths,
             used_rules: &self.used,
             sum_bytes_max,
@@ -277,7 +282,7 @@ impl TargetReducer for Run {
             self.with_target(|target, shared| target.note_move(&mut shared.sums));
             self.rules.engine.moved.notify_one();
         }
-        let metadata = batch.shared_metadata().filter(|_| self.keeps_metadata);
+        let metadata = batch.shared_metadata().filter(|_| self.audience != Nobody);
         SampleBatch::of_groups(batch.lane(), reduced.groups, metadata.cloned())
     }
 
@@ -338,7 +343,7 @@ impl Run {
             .filter(|group| !self.known.contains(&group.series));
         let plans = self.rules.plan(
             new,
-            (&self.own, self.keeps_metadata),
+            (&self.own, self.audience),
             Knowledge::Page(types(batch)),
         );
         let plans = Vec::from_iter(plans.into_iter().map(|(group, plan)| (group.series, plan)));

@@ -377,7 +377,11 @@ impl Trial {
 }
 
 pub(crate) fn rules(engine: Arc<Engine>, arguments: &Arguments) -> Arc<Rules> {
-    engine.lock().shared.budgets.set_limit(arguments.series_limit);
+    engine
+        .lock()
+        .shared
+        .budgets
+        .set_limit(arguments.series_limit);
     Arc::new(Rules {
         engine,
         arguments: Arc::new(arguments.clone()),

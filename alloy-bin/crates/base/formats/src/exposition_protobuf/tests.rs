@@ -158,7 +158,10 @@ fn each_series_has_the_time_at_which_its_metric_was_created() {
             }
         });
         assert_eq!(parsed, Ok(()));
-        assert_eq!(seen, [vec![Some(7005); series], vec![None; series]].concat());
+        assert_eq!(
+            seen,
+            [vec![Some(7005); series], vec![None; series]].concat()
+        );
     }
 }
 

@@ -44,6 +44,7 @@ fn bodies(series: &[Series]) -> [Vec<u8>; 2] {
         help,
         unit: String::new(),
         metric_type: MetricType::Counter,
+        is_internal: false,
     };
     let (mut first, mut second, none) = (Vec::new(), Vec::new(), Labels::new::<&str, &str>([]));
     RemoteWriteEncoder::new(&none).encode(batch.iter(), &mut first);

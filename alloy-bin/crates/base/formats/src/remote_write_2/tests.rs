@@ -94,6 +94,7 @@ fn varied(target: &str, timestamp_ms: i64) -> SampleBatch {
         help: format!("help of {family}"),
         unit: String::new(),
         metric_type,
+        is_internal: false,
     };
     batch.add_metadata(about("a", MetricType::Counter));
     batch.add_metadata(about("h", MetricType::Histogram));
@@ -173,6 +174,7 @@ fn what_is_said_of_a_family_goes_with_each_of_its_series() {
             help,
             unit: String::new(),
             metric_type,
+            is_internal: false,
         });
         let (_, request) = encode_as(&[], ALL, &batch);
         assert_eq!(

@@ -222,6 +222,7 @@ impl<'b> Family<'b> {
             help: String::from_utf8_lossy(self.help).into_owned(),
             unit: String::from_utf8_lossy(self.unit).into_owned(),
             metric_type: self.metric_type,
+            is_internal: false,
         }
     }
 }

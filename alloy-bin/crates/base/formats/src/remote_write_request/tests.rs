@@ -112,6 +112,7 @@ fn what_the_encoders_write_is_read() {
         help: "help".to_owned(),
         unit: "s".to_owned(),
         metric_type: MetricType::Counter,
+        is_internal: false,
     };
     batch.add_metadata(about.clone());
     for version in [RemoteWriteVersion::First, RemoteWriteVersion::Second] {

@@ -11,6 +11,8 @@ pub struct Metadata {
     pub unit: String,
     /// The type of the metric.
     pub metric_type: MetricType,
+    /// True if only the conversion to OTLP may use this, because nobody has asked remote write to send it.
+    pub is_internal: bool,
 }
 
 /// The type of a metric. The numbers are those of remote write.

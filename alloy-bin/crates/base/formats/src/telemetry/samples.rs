@@ -394,6 +394,12 @@ impl SampleBatch {
         Arc::make_mut(self.metadata.get_or_insert_default()).push(metadata);
     }
 
+    /// Replaces the metadata of all families.
+    pub fn set_metadata(&mut self, metadata: Vec<Metadata>) {
+        self.make_whole();
+        self.metadata = Some(Arc::new(metadata));
+    }
+
     /// Returns the metadata of the samples' families, as far as it is known.
     pub fn metadata(&self) -> &[Metadata] {
         self.metadata

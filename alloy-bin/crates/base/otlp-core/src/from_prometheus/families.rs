@@ -159,7 +159,38 @@ impl<'b> FamilyMetadata<'b> {
     }
 }
 
+impl<'b> SampleFamily<'b> {
+    /// Returns true unless the sample lacks the bound that its role needs.
+    pub(super) fn fits(&self, sample: &Sample<'_>) -> bool {
+        self.role != Role::Part || self.shape.bound_of(sample).is_some()
+    }
+
+    /// Returns a family of its own for a sample with this name. Buckets, counts and sums are counters.
+    pub(super) fn alone(&self, name: &'b str) -> SampleFamily<'b> {
+        let shape = match (self.shape, self.role) {
+            (Shape::Summary, Role::Part) | (_, Role::Value | Role::Created) => Shape::Gauge,
+            _ => Shape::Sum { is_monotonic: true },
+        };
+        SampleFamily {
+            name,
+            shape,
+            role: Role::Value,
+            metadata: None,
+        }
+    }
+}
+
 impl Shape {
+    /// Returns the upper bound of a bucket or a quantile, if it is valid.
+    pub(super) fn bound_of(self, sample: &Sample<'_>) -> Option<f64> {
+        let bound: f64 = sample.labels.get(self.bound())?.parse().ok()?;
+        let is_valid = match self {
+            Shape::Summary => (0.0..=1.0).contains(&bound),
+            _ => !bound.is_nan(),
+        };
+        is_valid.then_some(bound)
+    }
+
     /// Returns the label that distinguishes the parts of a data point, or an empty string.
     pub(super) fn bound(self) -> &'static str {
         match self {
@@ -189,7 +220,8 @@ pub(super) struct Family<'b> {
     shape: Shape,
     metadata: Option<&'b Metadata>,
     points: Vec<Point<'b>>,
-    places: HashMap<u64, usize>,
+    /// The places of the points, by their series and their times.
+    places: HashMap<(u64, i64), usize>,
 }
 
 impl<'b> Family<'b> {
@@ -209,22 +241,29 @@ impl<'b> Family<'b> {
         }
     }
 
-    /// Returns the data point of a series, or a new one.
-    pub(super) fn point(&mut self, series: u64, new: impl FnOnce() -> Point<'b>) -> &mut Point<'b> {
-        let place = *self.places.entry(series).or_insert_with(|| {
+    /// Returns the data point of a series at a time, or a new one.
+    pub(super) fn point(
+        &mut self,
+        key: (u64, i64),
+        new: impl FnOnce() -> Point<'b>,
+    ) -> &mut Point<'b> {
+        let place = *self.places.entry(key).or_insert_with(|| {
             self.points.push(new());
             self.points.len() - 1
         });
         &mut self.points[place]
     }
 
+    /// Removes the points that lack an important part, and returns their samples.
+    pub(super) fn take_incomplete(&mut self) -> Vec<Sample<'b>> {
+        let incomplete = self.points.extract_if(.., |point| point.is_incomplete());
+        // Only histograms and summaries are incomplete, and these get no further samples.
+        incomplete.flat_map(Point::into_parts).collect()
+    }
+
     /// Returns the metric if it has a complete data point.
     pub(super) fn finish(&self, dropped: &mut u64) -> Option<NewMetric<'_>> {
-        let points: Vec<_> = self
-            .points
-            .iter()
-            .filter_map(|point| point.finish(self.shape))
-            .collect();
+        let points: Vec<_> = self.points.iter().filter_map(Point::finish).collect();
         *dropped += (self.points.len() - points.len()) as u64;
         if points.is_empty() {
             return None;
@@ -238,6 +277,7 @@ impl<'b> Family<'b> {
         let type_name = match self.metadata.map(|metadata| metadata.metric_type) {
             _ if own.is_some() => "gauge",
             _ if matches!(self.shape, Shape::Histogram | Shape::Exponential) => "histogram",
+            _ if self.shape == (Shape::Sum { is_monotonic: true }) => "counter",
             None | Some(MetricType::Unknown) => "unknown",
             Some(MetricType::Counter) => "counter",
             Some(MetricType::Gauge) => "gauge",

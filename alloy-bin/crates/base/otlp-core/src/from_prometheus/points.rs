@@ -10,164 +10,160 @@ use alloy_formats::telemetry::{
 };
 use alloy_formats::unhex;
 
-/// The data of a point, as far as its samples have been read.
+/// The data of a point, as far as its samples have been read. They have the same time.
 pub(super) struct Point<'b> {
     labels: LabelsRef<'b>,
-    /// The label that is not an attribute, or an empty string.
-    bound: &'static str,
+    shape: Shape,
     time_ms: i64,
-    value: f64,
-    sum: Option<f64>,
-    count: Option<f64>,
-    created: f64,
-    /// Bounds with counts, or quantiles with values.
-    parts: Vec<(f64, f64)>,
+    /// The value of a point that has only one sample.
+    value: Option<f64>,
     histogram: Option<&'b NativeHistogram>,
+    /// The samples of a classic histogram or a summary.
+    parts: Vec<(Role, Sample<'b>)>,
     exemplars: Vec<&'b Exemplar>,
 }
 
 impl<'b> Point<'b> {
-    pub(super) fn new(sample: &Sample<'b>, bound: &'static str) -> Self {
+    pub(super) fn new(sample: &Sample<'b>, shape: Shape) -> Self {
         Point {
             labels: sample.labels,
-            bound,
+            shape,
             time_ms: sample.timestamp_ms,
-            value: 0.0,
-            sum: None,
-            count: None,
-            created: 0.0,
-            parts: Vec::new(),
+            value: None,
             histogram: None,
+            parts: Vec::new(),
             exemplars: Vec::new(),
         }
     }
 
-    /// Adds a sample. Returns false if it does not belong to the others.
-    pub(super) fn add(&mut self, role: Role, sample: &Sample<'b>) -> bool {
-        if sample.timestamp_ms != self.time_ms {
-            return false;
+    pub(super) fn add(&mut self, role: Role, sample: Sample<'b>) {
+        if role == Role::Value {
+            (self.value, self.histogram) = (Some(sample.value), sample.histogram());
+        } else {
+            self.parts.push((role, sample));
         }
-        match role {
-            Role::Value => {
-                self.value = sample.value;
-                self.histogram = sample.histogram();
-            }
-            Role::Sum => self.sum = Some(sample.value),
-            Role::Count => self.count = Some(sample.value),
-            Role::Created => self.created = sample.value,
-            Role::Part => {
-                let bound = sample
-                    .labels
-                    .get(self.bound)
-                    .and_then(|bound| bound.parse().ok());
-                let Some(bound) = bound else { return false };
-                self.parts.push((bound, sample.value));
-            }
-        }
-        self.exemplars.extend(
-            sample
-                .extras
-                .into_iter()
-                .flat_map(|extras| &extras.exemplars),
-        );
-        true
+        let extras = sample.extras.into_iter();
+        self.exemplars
+            .extend(extras.flat_map(|extras| &extras.exemplars));
     }
 
-    /// Returns the data point, or `None` if an important part is missing.
-    pub(super) fn finish(&self, shape: Shape) -> Option<NewPoint<'_>> {
-        let is_stale = |value: f64| value.to_bits() == STALE_NAN.to_bits();
-        let is_end = is_stale(self.value)
-            || self.sum.is_some_and(is_stale)
-            || self.count.is_some_and(is_stale);
-        let value = match (shape, self.histogram) {
-            (Shape::Gauge | Shape::Sum { .. }, _) => NewValue::Double(self.value),
+    /// Returns true for a classic histogram or a summary without a count.
+    pub(super) fn is_incomplete(&self) -> bool {
+        self.value.is_none() && self.count().is_none()
+    }
+
+    pub(super) fn into_parts(self) -> impl Iterator<Item = Sample<'b>> {
+        self.parts.into_iter().map(|(_, sample)| sample)
+    }
+
+    /// Returns the data point, or `None` if OTLP cannot express it.
+    pub(super) fn finish(&self) -> Option<NewPoint<'_>> {
+        let value = match (self.shape, self.histogram) {
+            (Shape::Gauge | Shape::Sum { .. }, _) => NewValue::Double(self.value?),
             (Shape::Histogram, Some(histogram)) => custom(histogram)?,
-            (Shape::Histogram, None) => self.explicit(is_end)?,
+            (Shape::Histogram, None) => self.explicit()?,
             (Shape::Exponential, Some(histogram)) => NewValue::Exponential(exponential(histogram)?),
             (Shape::Exponential, None) => NewValue::Exponential(ExponentialValue::default()),
-            (Shape::Summary, _) => self.summary(is_end)?,
+            (Shape::Summary, _) => self.summary()?,
         };
-        let is_attribute =
-            |(name, _): &(&str, &str)| !NOT_ATTRIBUTES.contains(name) && *name != self.bound;
+        let is_attribute = |(name, _): &(&str, &str)| {
+            !NOT_ATTRIBUTES.contains(name) && *name != self.shape.bound()
+        };
         let attributes = self.labels.iter().filter(is_attribute);
-        let exemplars = if shape == Shape::Summary {
+        let exemplars = if self.shape == Shape::Summary {
             &[][..]
         } else {
             &self.exemplars
         };
+        let time_ns = nanoseconds(self.time_ms);
+        let start_ns = self.part(Role::Created).map(|at| (at * 1e9) as u64);
         Some(NewPoint {
             attributes: attributes
                 .map(|(name, value)| (name, AnyValue::text(value)))
                 .collect(),
-            start_ns: (self.created * 1e9) as u64,
-            time_ns: nanoseconds(self.time_ms),
+            // A series may be created after the beginning of its scrape.
+            start_ns: start_ns.unwrap_or(0).min(time_ns),
+            time_ns,
             value,
             exemplars: exemplars
                 .iter()
                 .map(|exemplar| example(exemplar, self.time_ms))
                 .collect(),
-            is_end,
+            is_end: self.is_end(),
         })
     }
 
-    /// Returns the parts in the order of their bounds.
+    /// Returns true if all series of the point have ended.
+    fn is_end(&self) -> bool {
+        let mut parts = self.parts.iter();
+        self.value
+            .map_or_else(|| parts.all(|(_, part)| is_stale(part.value)), is_stale)
+    }
+
+    /// Returns the samples with a role and their values. A series that has ended is left out, or is zero if all have.
+    fn values(&self, role: Role) -> impl Iterator<Item = (&Sample<'b>, f64)> {
+        let is_end = self.is_end();
+        let parts = self.parts.iter().filter(move |(own, _)| *own == role);
+        parts.filter_map(move |(_, sample)| match is_end {
+            true => Some((sample, 0.0)),
+            false => (!is_stale(sample.value)).then_some((sample, sample.value)),
+        })
+    }
+
+    fn part(&self, role: Role) -> Option<f64> {
+        self.values(role).last().map(|(_, value)| value)
+    }
+
+    /// Returns the number of observations, which the last bucket has, too.
+    fn count(&self) -> Option<u64> {
+        let of_last_bucket = || self.sorted().pop().filter(|last| last.0 == f64::INFINITY);
+        let count = self
+            .part(Role::Count)
+            .or_else(|| Some(of_last_bucket()?.1))?;
+        (0.0..u64::MAX as f64)
+            .contains(&count)
+            .then_some(count as u64)
+    }
+
+    /// Returns the bounds with their counts, or the quantiles with their values. Each bound is higher than the last.
     fn sorted(&self) -> Vec<(f64, f64)> {
-        let mut parts = self.parts.clone();
+        let with_bound = |(sample, value)| Some((self.shape.bound_of(sample)?, value));
+        let mut parts = Vec::from_iter(self.values(Role::Part).filter_map(with_bound));
         parts.sort_by(|one, other| one.0.total_cmp(&other.0));
+        parts.dedup_by_key(|(bound, _)| *bound);
         parts
     }
 
-    fn explicit(&self, is_end: bool) -> Option<NewValue> {
-        let total = self.count?;
-        let mut parts = self.sorted();
-        parts.retain(|(bound, _)| *bound != f64::INFINITY);
-        let mut below = 0.0;
-        let ends = parts.iter().map(|(_, count)| *count).chain([total]);
-        // Prometheus counts what is below a bound, and OTLP what is between two.
-        let counts = ends
-            .map(|count| (count - std::mem::replace(&mut below, count)) as u64)
-            .collect();
-        let bounds: Vec<f64> = parts.iter().map(|(bound, _)| *bound).collect();
-        Some(if is_end {
-            NewValue::Histogram {
-                count: 0,
-                sum: None,
-                counts: vec![0; bounds.len() + 1],
-                bounds,
-                range: None,
-            }
-        } else {
-            NewValue::Histogram {
-                count: total as u64,
-                sum: self.sum,
-                bounds,
-                counts,
-                range: None,
-            }
+    fn explicit(&self) -> Option<NewValue> {
+        let (count, mut parts) = (self.count()?, self.sorted());
+        parts.retain(|(bound, _)| bound.is_finite());
+        let ends = parts.iter().map(|(_, end)| *end as u64).chain([count]);
+        // Prometheus counts what is below a bound, and OTLP what is between two. If a client writes its page while it counts,
+        // a bucket can have less than the one before it, or more than the count.
+        let counts = ends.scan(0, |below, end| {
+            let end = end.clamp(*below, count);
+            Some(end - std::mem::replace(below, end))
+        });
+        Some(NewValue::Histogram {
+            count,
+            sum: self.part(Role::Sum).filter(|_| !self.is_end()),
+            counts: counts.collect(),
+            bounds: parts.iter().map(|(bound, _)| *bound).collect(),
+            range: None,
         })
     }
 
-    fn summary(&self, is_end: bool) -> Option<NewValue> {
-        let count = self.count?;
-        let quantiles = self.sorted();
-        Some(if is_end {
-            let quantiles = quantiles
-                .into_iter()
-                .map(|(quantile, _)| (quantile, 0.0))
-                .collect();
-            NewValue::Summary {
-                count: 0,
-                sum: 0.0,
-                quantiles,
-            }
-        } else {
-            NewValue::Summary {
-                count: count as u64,
-                sum: self.sum.unwrap_or_default(),
-                quantiles,
-            }
+    fn summary(&self) -> Option<NewValue> {
+        Some(NewValue::Summary {
+            count: self.count()?,
+            sum: self.part(Role::Sum).unwrap_or_default(),
+            quantiles: self.sorted(),
         })
     }
+}
+
+fn is_stale(value: f64) -> bool {
+    value.to_bits() == STALE_NAN.to_bits()
 }
 
 fn nanoseconds(time_ms: i64) -> u64 {
@@ -211,44 +207,40 @@ struct Counts {
 }
 
 impl Counts {
+    /// OTLP wants the count to be that of the buckets. So it has neither their fractions, nor observations of NaN.
     fn of(counts: &HistogramCounts) -> Self {
-        match counts {
+        let (zero_count, [positive, negative]): (u64, [Vec<u64>; 2]) = match counts {
             HistogramCounts::Integer {
-                count,
                 zero_count,
                 positive,
                 negative,
+                ..
             } => {
-                let absolute = |differences: &[i64]| {
+                let absolute = |differences: &Vec<i64>| {
                     let sums = differences.iter().scan(0_i64, |sum, difference| {
                         *sum = sum.saturating_add(*difference);
                         Some(u64::try_from(*sum).unwrap_or_default())
                     });
                     sums.collect()
                 };
-                let (positive, negative) = (absolute(positive), absolute(negative));
-                Counts {
-                    count: *count,
-                    zero_count: *zero_count,
-                    positive,
-                    negative,
-                }
+                (*zero_count, [positive, negative].map(absolute))
             }
             HistogramCounts::Float {
-                count,
                 zero_count,
                 positive,
                 negative,
+                ..
             } => {
-                let whole = |counts: &[f64]| counts.iter().map(|count| *count as u64).collect();
-                let (positive, negative) = (whole(positive), whole(negative));
-                Counts {
-                    count: *count as u64,
-                    zero_count: *zero_count as u64,
-                    positive,
-                    negative,
-                }
+                let whole = |counts: &Vec<f64>| counts.iter().map(|count| *count as u64).collect();
+                (*zero_count as u64, [positive, negative].map(whole))
             }
+        };
+        let buckets = positive.iter().chain(&negative).copied();
+        Counts {
+            count: buckets.fold(zero_count, u64::saturating_add),
+            zero_count,
+            positive,
+            negative,
         }
     }
 }
@@ -317,16 +309,13 @@ fn exponential(histogram: &NativeHistogram) -> Option<ExponentialValue> {
 fn custom(histogram: &NativeHistogram) -> Option<NewValue> {
     debug_assert_eq!(histogram.schema, CUSTOM_BUCKETS_SCHEMA);
     let bounds = histogram.custom_values.clone();
-    if bounds.is_empty() {
-        return None;
-    }
     let counts = Counts::of(&histogram.counts);
     let (first, found) = dense(&histogram.positive_spans, &counts.positive)?;
     let mut all = vec![0; usize::try_from(first).unwrap_or_default().min(bounds.len())];
     all.extend(found);
     all.resize(bounds.len() + 1, 0);
     Some(NewValue::Histogram {
-        count: counts.count,
+        count: all.iter().copied().fold(0, u64::saturating_add),
         sum: Some(histogram.sum),
         bounds,
         counts: all,

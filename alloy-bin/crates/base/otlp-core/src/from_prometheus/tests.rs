@@ -39,6 +39,7 @@ fn batch(metadata: &[(&str, MetricType)], samples: &[Row<'_>]) -> SampleBatch {
             help,
             unit,
             metric_type: *metric_type,
+            is_internal: false,
         });
     }
     batch
@@ -228,23 +229,96 @@ fn native_histograms_are_exponential_ones() {
     );
 }
 
+/// Returns the JSON of a metric of this kind with points at the time 5.
+fn with_points(name: &str, kind: &str, points: &[&str]) -> String {
+    let points = points.iter();
+    let points = points.map(|one| format!(r#"{{"timeUnixNano":"5000000",{one}}}"#));
+    let points = Vec::from_iter(points).join(",");
+    let (type_name, more) = match kind {
+        "gauge" => ("unknown", ""),
+        "sum" => (
+            "counter",
+            r#""aggregationTemporality":2,"isMonotonic":true,"#,
+        ),
+        _ => (kind, r#""aggregationTemporality":2,"#),
+    };
+    let data = format!(r#""{kind}":{{{more}"dataPoints":[{points}]}}"#);
+    let described = metric(name, type_name, &data);
+    match kind {
+        "sum" => described.replace(r#""description":"help","unit":"s","#, ""),
+        _ => described,
+    }
+}
+
 #[test]
-fn incomplete_points_are_counted() {
+fn samples_that_form_no_histogram_or_summary_are_metrics_of_their_own() {
     let samples: &[Row<'_>] = &[
         ("d_bucket", &[("le", "0.5")], 1.0),
-        ("e", &[("quantile", "x")], 9.0),
-        ("x", &[], 1.0),
+        ("d_sum", &[], 3.0),
+        ("e", &[("quantile", "2")], 9.0),
+        ("e", &[("quantile", "0.5")], 8.0),
+        ("", &[], 1.0),
     ];
     let types = [("d", MetricType::Histogram), ("e", MetricType::Summary)];
-    let point = r#""gauge":{"dataPoints":[{"timeUnixNano":"5000000","asDouble":1}]}"#;
-    // The histogram and the summary have no count, and the quantile is no number.
+    let [bucket, wrong, median] = [("le", 0.5, 1), ("quantile", 2.0, 9), ("quantile", 0.5, 8)].map(|(key, bound, value)| {
+        format!(r#""asDouble":{value},"attributes":[{{"key":"{key}","value":{{"stringValue":"{bound}"}}}}]"#)
+    });
+    let metrics = [
+        with_points("d_bucket", "sum", &[&bucket]),
+        with_points("d_sum", "sum", &[r#""asDouble":3"#]),
+        with_points("e", "gauge", &[&wrong, &median]),
+    ];
+    check(&batch(&types, samples), RESOURCE, SCOPE_JSON, &metrics, 1);
+}
+
+#[test]
+fn the_buckets_of_a_histogram_add_up_to_its_count() {
+    let check = |buckets: &[(&str, f64)], count: Option<f64>, expected: &str| {
+        let bounds = Vec::from_iter(buckets.iter().map(|(bound, _)| [("le", *bound)]));
+        let buckets = bounds.iter().zip(buckets);
+        let buckets = buckets.map(|(labels, (_, value))| ("d_bucket", &labels[..], *value));
+        let samples = Vec::from_iter(buckets.chain(count.map(|count| ("d_count", &[][..], count))));
+        let batch = batch(&[("d", MetricType::Histogram)], &samples);
+        let metrics = [with_points("d", "histogram", &[expected])];
+        check(&batch, RESOURCE, SCOPE_JSON, &metrics, 0);
+    };
+    let of_six = |counts: [u8; 3]| {
+        format!(r#""count":"6","explicitBounds":[1,2],"bucketCounts":{counts:?}"#)
+    };
+    check(&[("1", 5.0), ("2", 3.0)], Some(6.0), &of_six([5, 0, 1]));
+    check(&[("1", 5.0), ("2", 9.0)], Some(6.0), &of_six([5, 1, 0]));
+    check(&[("1", 0.5), ("2", 2.2)], Some(6.1), &of_six([0, 2, 4]));
     check(
-        &batch(&types, samples),
-        RESOURCE,
-        SCOPE_JSON,
-        &[metric("x", "unknown", point)],
-        3,
+        &[("1", f64::NAN), ("2", 2.0)],
+        Some(6.0),
+        &of_six([0, 2, 4]),
     );
+    let usual = of_six([1, 1, 4]);
+    check(&[("2", 2.0), ("1", 1.0), ("+Inf", 6.0)], None, &usual);
+    check(&[("1", 1.0), ("1.0", 1.0), ("2", 2.0)], Some(6.0), &usual);
+    check(
+        &[("1", 1.0), ("2", 2.0), ("3", STALE_NAN)],
+        Some(6.0),
+        &usual,
+    );
+    let end = r#""flags":1,"explicitBounds":[1],"bucketCounts":[0,0]"#;
+    check(&[("1", STALE_NAN)], Some(STALE_NAN), end);
+}
+
+#[test]
+fn each_time_of_a_series_is_a_point() {
+    let mut batch = batch(&[("d", MetricType::Histogram)], &[]);
+    for name in ["d_count", "d_sum", "x"] {
+        for time_ms in [0, 5, 6, 7] {
+            batch.push([("__name__", name)], time_ms, time_ms as f64);
+        }
+    }
+    let (message, dropped) = prometheus_to_otlp(&batch, "v1");
+    assert_eq!((message.items, dropped), (6, 3));
+    let lines = lines(&message);
+    for line in ["count: 5", "count: 6", "count: 7"] {
+        assert!(lines.iter().any(|one| one.trim() == line), "{lines:?}");
+    }
 }
 
 #[test]

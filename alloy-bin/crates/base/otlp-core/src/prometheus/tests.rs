@@ -597,6 +597,7 @@ fn the_same_is_made_of_a_message_as_by_prometheus() {
                 help,
                 unit,
                 metric_type,
+                ..
             } in translated.samples.metadata()
             {
                 let kind = format!("{metric_type:?}").to_lowercase();

@@ -63,7 +63,7 @@ impl Families {
             return;
         }
         let mut known = self.known.lock().expect("no code panics while holding it");
-        for about in metadata {
+        for about in metadata.iter().filter(|about| !about.is_internal) {
             let has_room = known.len() < FAMILIES_MAX;
             match known.get_mut(&about.family) {
                 Some((same, noted)) if same == about => *noted = now,

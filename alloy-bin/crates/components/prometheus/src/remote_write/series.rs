@@ -75,7 +75,7 @@ impl Hashes {
     /// Returns a hash of everything that decides what a record contains, apart from series and points.
     pub(super) fn context(source: u64, message: Message, metadata: &[Metadata]) -> u64 {
         let mut context = vec![source, message as u64];
-        for about in metadata {
+        for about in metadata.iter().filter(|about| !about.is_internal) {
             context.extend(
                 [&about.family, &about.help, &about.unit].map(|text| KEY.hash(text.as_bytes())),
             );
@@ -173,6 +173,7 @@ mod tests {
             help: help.to_owned(),
             unit: String::new(),
             metric_type: MetricType::Counter,
+            is_internal: false,
         };
         let [one, same, other] =
             ["1", "1", "2"].map(|help| fingerprints(&batch, Message::Second, &[about(help)]));

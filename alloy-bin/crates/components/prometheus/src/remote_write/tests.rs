@@ -52,11 +52,11 @@ fn arguments_have_the_defaults_of_the_page() {
 }
 
 #[test]
-fn what_alloy_has_by_default_may_be_said() {
+fn the_defaults_may_be_written_out() {
     let said = "protobuf_message = \"prometheus.WriteRequest\"
         round_robin_dns = false
         send_exemplars = true
-        send_native_histograms = false
+        send_native_histograms = true
         metadata_config {
             send = true
             send_interval = \"1m\"
@@ -212,9 +212,9 @@ fn what_an_endpoint_wants_beside_plain_samples_is_encoded_with_and_without_rules
             );
         }
     };
-    check("", (1, 0));
-    check("send_exemplars = false", (0, 0));
-    check("send_native_histograms = true", (1, 1));
+    check("", (1, 1));
+    check("send_exemplars = false", (0, 1));
+    check("send_native_histograms = false", (1, 0));
 }
 
 /// Records are created only once for endpoints with the same requirements, however many endpoints
@@ -301,6 +301,7 @@ fn described(timestamp_ms: i64) -> SampleBatch {
             help,
             unit: String::new(),
             metric_type,
+            is_internal: false,
         });
     }
     batch
@@ -518,8 +519,7 @@ async fn samples_from_the_future_and_custom_buckets_in_version_1_are_counted_as_
             Receiver::start().await.unwrap(),
             tempfile::tempdir().unwrap(),
         );
-        let said = format!("send_native_histograms = true\n{more}");
-        let endpoints = endpoints(&receiver.write_url(), &said, folder.path());
+        let endpoints = endpoints(&receiver.write_url(), more, folder.path());
         let account = alloy_system::Account::new("a".into(), Endpoints::FLOW);
         account.scope(endpoints.store(&batch)).await.unwrap();
         let mut lost: Vec<_> = account

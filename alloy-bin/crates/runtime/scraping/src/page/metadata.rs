@@ -3,9 +3,10 @@
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 
 use super::line::hash;
-use super::renames::Renames;
+use crate::policy::MetadataAudience;
 use alloy_formats::telemetry::Metadata;
 use alloy_formats::{Item, PageSink, SharedValues, Statement};
+use alloy_relabel::Renames;
 
 /// A hash of the statements on a page.
 #[derive(Default)]
@@ -29,14 +30,19 @@ impl Statements {
     pub(super) fn metadata(
         &self,
         renames: &Renames,
+        audience: MetadataAudience,
         read: impl FnOnce(&mut MetadataReader) -> anyhow::Result<()>,
     ) -> anyhow::Result<Arc<Vec<Metadata>>> {
-        let key = (self.0, renames.hash());
+        let is_internal = audience != MetadataAudience::All;
+        let key = (self.0, renames.hash(), is_internal);
         if let Some(known) = all_lists().get(&key) {
             return Ok(known);
         }
         let mut reader = MetadataReader(Vec::new());
         read(&mut reader)?;
+        for about in &mut reader.0 {
+            about.is_internal = is_internal;
+        }
         renames.apply(&mut reader.0);
         let list = Arc::new(reader.0);
         all_lists().insert(&key, &list);

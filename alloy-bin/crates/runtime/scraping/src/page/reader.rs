@@ -8,13 +8,13 @@ use super::known_lines::{KnownLines, Position, State};
 use super::line::{Line, has_legacy_names, hash};
 use super::metadata::Statements;
 use super::new_series::NewSeries;
-use super::renames::NewRenames;
 use super::{Counts, PageError, Reading};
 use crate::group::Group;
-use crate::policy::{NamePolicy, TimestampPolicy};
+use crate::policy::{MetadataAudience, NamePolicy, TimestampPolicy};
 use crate::shape::{Shapes, Twice};
 use alloy_formats::telemetry::{AHEAD_MS_MAX, Extras, LabelsRef, MetricType, SampleBatch};
 use alloy_formats::{Format, Item, PageSink, Series, Statement};
+use alloy_relabel::NewRenames;
 
 /// The state of a pass over a page.
 pub(super) struct Reader<'a> {
@@ -155,7 +155,8 @@ impl<'a> Reader<'a> {
         if self.failed.is_some() {
             return Ok(());
         }
-        if outcome.is_some() && self.reading.policy.metadata {
+        // A receiver that needs the types can be added while the series stay.
+        if outcome.is_some() && self.reading.policy.audience != MetadataAudience::Nobody {
             let name = labels.get("__name__").unwrap_or_default();
             self.renamed.note(series.name, name);
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::pace::{INTERVAL_MIN, Pace};
+use crate::MetadataAudience;
 use crate::{
     Common, Compression, LabelPolicy, Limits, NamePolicy, Policy, SeriesRules, Settings,
     TimestampPolicy,
@@ -268,7 +269,12 @@ fn policy(body: &mut Body<'_>, wants_protobuf: bool) -> Policy {
             (true, false) => Histograms::Native,
             (true, true) => Histograms::Both,
         },
-        metadata: body.optional("honor_metadata", false),
+        audience: match body.optional("honor_metadata", None) {
+            None => MetadataAudience::Otlp,
+            Some(true) => MetadataAudience::All,
+            Some(false) => MetadataAudience::Nobody,
+        },
+        metadata: false,
         creations: false,
         bucket_limit: body.optional("native_histogram_bucket_limit", 0),
         schema_max: NativeHistogram::schema_of(

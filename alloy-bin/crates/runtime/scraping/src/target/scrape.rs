@@ -40,6 +40,7 @@ impl Scrape {
         let Some(due) = target.begin_slot(now) else {
             return Err(target);
         };
+        target.scraper.receivers_need_types = target.receivers.needs_types();
         let mut work = Work::begin("scrape");
         work.set("url.full", &target.scraper.spec.name);
         let request = target.scraper.request.clone();

@@ -10,6 +10,7 @@ use crate::fetch::{Fetched, Fetcher, in_time};
 use crate::known_series::KnownSeries;
 use crate::metrics::ScrapeMetrics;
 use crate::page::{Counts, Found, Reading};
+use crate::policy::MetadataAudience;
 use crate::reducer::{Arrival, BatchKind, Reducer, ScrapeResult, Start, TargetReducer};
 use crate::schedule::now_ms;
 use crate::settings::Settings;
@@ -59,6 +60,8 @@ pub(super) struct TargetScraper {
     pub(super) reducer: Option<Box<dyn TargetReducer>>,
     /// True if the reducer needs the types of metrics, and their times of creation.
     has_sums: bool,
+    /// False if the receivers are known to do without the types of metrics, which saves reading them.
+    pub(super) receivers_need_types: bool,
     failing: bool,
     /// One bit for each of the last scrapes, which is set if it failed and the one before did not.
     new_failures: u16,
@@ -89,6 +92,7 @@ impl TargetScraper {
             shared: None,
             reducer: None,
             has_sums: false,
+            receivers_need_types: true,
             failing: false,
             new_failures: 0,
         }
@@ -108,7 +112,7 @@ impl TargetScraper {
             labels: &self.spec.labels,
             interval: self.settings.interval,
             own: self.own_fingerprints(),
-            keeps_metadata: self.settings.policy.metadata,
+            audience: self.settings.policy.audience,
             series,
             state: state.or(handed),
             arrival,
@@ -219,7 +223,12 @@ impl TargetScraper {
     /// Returns the parameters for reading a page that this target has answered with.
     pub(super) fn page_reading(&self, time_ms: i64) -> Reading<'_> {
         let mut reading = reading(&self.spec, &self.settings, time_ms);
-        reading.policy.metadata |= self.has_sums;
+        let is_wanted = match reading.policy.audience {
+            MetadataAudience::Nobody => false,
+            MetadataAudience::Otlp => self.receivers_need_types,
+            MetadataAudience::All => true,
+        };
+        reading.policy.metadata = is_wanted || self.has_sums;
         reading.policy.creations = self.has_sums;
         reading
     }

@@ -39,7 +39,8 @@ fn a_counter_without_a_time_of_creation_causes_no_jump() {
 
 #[test]
 fn a_first_value_counts_only_if_it_was_created_between_the_last_good_page_and_this_one() {
-    let dropping = r#"rule { source_labels = ["__name__"]; regex = ".*_created"; action = "drop" }"#;
+    let dropping =
+        r#"rule { source_labels = ["__name__"]; regex = ".*_created"; action = "drop" }"#;
     for (after_ms, expected) in [(-1000, "0"), (1000, "40"), (30_500, "40"), (60_000, "0")] {
         for rules in ["", dropping] {
             let mut a = Member::new("a", SUM);

@@ -290,8 +290,7 @@ fn a_plan_has_no_more_new_sums_than_fit_into_the_memory() {
         &Target::from_pairs([("__address__", "1")]),
         &a.options.common("j", &[]),
     );
-    let mut settings = a.options.settings.clone();
-    settings.policy.metadata = true;
+    let settings = a.options.settings.clone();
     let mut plain = GivenTarget::start(spec.unwrap(), settings, None, None, Arrival::New);
     let (page, _) = plain.scrape(&format!("# TYPE c counter\n{lines}"), a.time_ms);
     let planned = a.rules.preview(&page, &[]);

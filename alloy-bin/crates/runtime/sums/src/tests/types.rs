@@ -76,30 +76,35 @@ fn a_summed_maximum_ratio_or_time_gets_a_notice_unless_the_rule_asks_for_it() {
 
 #[test]
 fn sums_have_the_type_and_the_help_of_their_series_if_the_receivers_want_metadata() {
-    let check = |rule: &str, honors: bool, expected: &[(&str, _)]| {
-        let config = format!(
-            r#"honor_metadata = {honors}; aggregate {{ match = "{{}}"; by = []; {rule} }}"#
-        );
+    let check = |rule: &str, honors: &str, expected: &[(&str, _)]| {
+        let config = format!(r#"{honors}; aggregate {{ match = "{{}}"; by = []; {rule} }}"#);
         let mut a = Member::new("a", &config);
         a.scrape("1", &histograms(1, 1));
         let values = a.write_for(Due::All).pop().unwrap();
         let families = values.metadata().iter();
         assert!(families.clone().all(|one| one.help == "Durations."));
+        assert!(
+            families
+                .clone()
+                .all(|one| one.is_internal == honors.is_empty())
+        );
         assert_eq!(
             Vec::from_iter(families.map(|one| (&*one.family, one.metric_type))),
             expected
         );
     };
-    check("", true, &[("h", Histogram)]);
-    check("", false, &[]);
+    let honors = "honor_metadata = true";
+    check("", honors, &[("h", Histogram)]);
+    check("", "", &[("h", Histogram)]);
+    check("", "honor_metadata = false", &[]);
     check(
         "keep_raw = true",
-        true,
+        honors,
         &[("h_bucket:sum", Counter), ("h_count:sum", Counter)],
     );
     check(
         r#"operation = "max""#,
-        true,
+        honors,
         &[("h_bucket", Gauge), ("h_count", Gauge)],
     );
 }

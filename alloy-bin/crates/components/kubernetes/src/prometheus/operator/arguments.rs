@@ -107,12 +107,11 @@ impl Decode for Defaults {
             }
         }
         let mut others = Map::new();
-        for name in [
-            "scrape_native_histograms",
-            "scrape_classic_histograms",
-            "honor_metadata",
-        ] {
+        for name in ["scrape_native_histograms", "scrape_classic_histograms"] {
             others.insert(name.to_owned(), body.optional(name, false).into());
+        }
+        if let Some(honors) = body.optional::<Option<bool>>("honor_metadata", None) {
+            others.insert("honor_metadata".to_owned(), honors.into());
         }
         for (name, word) in [
             ("default_sample_limit", "sample_limit"),

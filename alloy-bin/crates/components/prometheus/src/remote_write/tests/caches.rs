@@ -17,9 +17,9 @@ use alloy_formats::{
 use alloy_testing::Random;
 
 const ARGUMENTS: [&str; 4] = [
-    "",
-    "send_native_histograms = true\nqueue_config {\nmax_samples_per_send = 7\n}",
-    "send_exemplars = false\nsend_native_histograms = true",
+    "send_native_histograms = false",
+    "queue_config {\nmax_samples_per_send = 7\n}",
+    "send_exemplars = false",
     "write_relabel_config {\naction = \"drop\"\nsource_labels = [\"id\"]\nregex = \".*3\"\n}",
 ];
 

@@ -9,6 +9,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use http::Request;
 
 use super::*;
+use alloy_formats::telemetry::{Extras, HistogramCounts, NativeHistogram, ResetHint};
 use alloy_http::{HttpClient, HttpClientOptions, read};
 use alloy_testing::process::free_addresses;
 
@@ -116,6 +117,7 @@ fn scrape(lane: u64, series: std::ops::Range<u32>, timestamp_ms: i64) -> SampleB
         help: "help".to_owned(),
         unit: String::new(),
         metric_type: MetricType::Counter,
+        is_internal: false,
     });
     batch
 }
@@ -181,6 +183,67 @@ async fn all_but_the_late_one_arrive(more: &[&str], message: &str, newer: bool) 
     );
     stop.cancel();
     running.await.unwrap();
+}
+
+/// Returns a scrape with a hundred counters, each followed by a native histogram.
+fn with_histograms(timestamp_ms: i64) -> SampleBatch {
+    let histogram = NativeHistogram {
+        schema: 0,
+        sum: 0.0,
+        zero_threshold: 0.1,
+        positive_spans: Vec::new(),
+        negative_spans: Vec::new(),
+        counts: HistogramCounts::Integer {
+            count: 1,
+            zero_count: 1,
+            positive: Vec::new(),
+            negative: Vec::new(),
+        },
+        reset_hint: ResetHint::Unknown,
+        custom_values: Vec::new(),
+    };
+    let mut batch = SampleBatch::new(1);
+    for sample in scrape(1, 0..100, timestamp_ms).iter() {
+        batch.push_as(sample.labels, &sample);
+        let number = sample.labels.get("n").unwrap();
+        batch.push([("__name__", "h"), ("n", number)], timestamp_ms, 0.0);
+        batch.add_extras(Extras {
+            histogram: Some(histogram.clone()),
+            exemplars: Vec::new(),
+        });
+    }
+    batch
+}
+
+/// A Prometheus below 3.9 refuses each request that has a native histogram, unless a flag allows them.
+#[tokio::test]
+#[ignore = "needs a Prometheus"]
+async fn a_real_prometheus_without_native_histograms_gets_all_other_samples_in_few_requests() {
+    for message in ["prometheus.WriteRequest", "io.prometheus.write.v2.Request"] {
+        let prometheus = Prometheus::start(&[]).await;
+        let (folder, stop) = (tempfile::tempdir().unwrap(), CancellationToken::new());
+        let url = format!("http://{}/api/v1/write", prometheus.address);
+        let said = format!("protobuf_message = {message:?}");
+        let endpoints = endpoints(&url, &said, folder.path());
+        let running = tokio::spawn({
+            let (endpoints, stop) = (endpoints.clone(), stop.clone());
+            async move { endpoints.all.run(stop).await }
+        });
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
+        for age in [30_000, 20_000, 10_000] {
+            let batch = with_histograms(now.as_millis() as i64 - age);
+            endpoints.store(&batch).await.unwrap();
+            endpoints.all.flush().await;
+        }
+        let figures = endpoints.all.iter().next().expect("one").0.figures();
+        let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        let settled = (count(&figures.sent_items), count(&figures.rejected_items));
+        assert_eq!(prometheus.samples().await, 300, "{message}");
+        assert!([(300, 300), (600, 0)].contains(&settled), "{settled:?}");
+        assert!(count(&figures.requests) <= 12, "{message}");
+        stop.cancel();
+        running.await.unwrap();
+    }
 }
 
 #[tokio::test]
