@@ -5,6 +5,7 @@ use super::answer::Obstacle::{
     self, Address, Credentials, Format, Outage, Request, TooManyRequests, Unavailable,
 };
 use super::answer::{ANSWER_BYTES, Count, Verdict};
+use super::rejection::NO_HISTOGRAMS;
 use crate::Rejection::{self, Invalid, Other, OutOfOrder, StreamLimit, Tenant, TooLarge};
 
 /// The meaning of an answer.
@@ -86,7 +87,7 @@ const ROWS: &[Row] = &[
     // Prometheus: `storage/remote/write_handler.go`. After an error it stores nothing of a request in version 1.0; in 2.0 a
     // header has the number of stored samples. Version 2.42 answers 500 to samples before its out-of-order window.
     (&[500], &["=too old sample"], Split(OutOfOrder)),
-    (&[500], &["invalid temporality"], Split(Invalid)),
+    (&[500], &["invalid temporality", NO_HISTOGRAMS], Split(Invalid)),
 
     // VictoriaMetrics, and uploads to any server in Go that broke off.
     (&[400], &["too big packed request", "too big unpacked request"], Split(TooLarge)),
@@ -387,6 +388,7 @@ mod tests {
         check(500, "too old sample\n", OutOfOrder);
         check(400, "duplicate sample for timestamp", Rejection::Duplicate);
         check(400, "invalid label", Invalid);
+        check(500, "native histograms are disabled\n", Invalid);
         check(413, "", TooLarge);
         check(503, "grpc: received message larger than max", TooLarge);
         check(
