@@ -74,8 +74,15 @@ async fn what_0_5_0_has_stored_is_delivered_and_continued() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_series_in_the_file_sums_of_0_5_0_keep_their_room_in_the_budget() {
-    assert_eq!(sent_stock(Stored::unpack("0.5.0-sums").await).await, "cd");
+async fn what_0_6_0_has_stored_is_delivered_and_continued() {
+    check_release("0.6.0", 8).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_series_in_the_file_sums_of_each_release_keep_their_room_in_the_budget() {
+    for fixture in ["0.5.0-sums", "0.6.0-sums"] {
+        assert_eq!(sent_stock(Stored::unpack(fixture).await).await, "cd");
+    }
 
     // Without the file, the first series of the page get that room.
     let stored = Stored::unpack("0.5.0-sums").await;
@@ -195,7 +202,9 @@ async fn a_member_of_0_2_0_delivers_its_own_and_its_adopted_wal_and_continues_sh
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_component_with_a_new_name_continues_at_the_positions_of_each_release() {
-    for release in ["0.1.0", "20f842f", "0.2.0", "0.3.0", "0.4.0", "0.5.0"] {
+    for release in [
+        "0.1.0", "20f842f", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0",
+    ] {
         let mut stored = Stored::unpack(release).await;
         let old = stored.read("app.log");
         stored.append("app.log", "line 61 is new");
@@ -248,6 +257,11 @@ async fn a_copy_that_a_member_of_0_4_0_holds_is_adopted_and_delivered() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_that_a_member_of_0_5_0_holds_is_adopted_and_delivered() {
     check_copy("0.5.0-copies", (35 + 28) * 6).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_that_a_member_of_0_6_0_holds_is_adopted_and_delivered() {
+    check_copy("0.6.0-copies", (40 + 32) * 6).await;
 }
 
 /// `samples` is the sum of the member's own WAL and of the copy.

@@ -147,7 +147,7 @@ fn decode(bundle: &Bytes) -> Result<(u64, Vec<(String, Bytes)>), CodecError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::membership::wire::recorded::{SESSION_0_5_0, session};
+    use crate::membership::wire::recorded::{SESSION_0_5_0, SESSION_0_6_0, session};
     use crate::membership::{Member, Node};
 
     fn view(incarnation: u64) -> View {
@@ -211,8 +211,9 @@ mod tests {
     #[test]
     fn bundles_of_releases_are_read_and_written() {
         let mut bundles = session(SESSION_0_5_0);
+        bundles.extend(session(SESSION_0_6_0));
         bundles.retain(|received| received.kind == CHANNEL);
-        assert_eq!(bundles.len(), 45);
+        assert_eq!(bundles.len(), 45 + 39);
         for received in bundles {
             let (incarnation, read) = decode(&received.bytes.clone().into()).expect("readable");
             let messages = read

@@ -412,8 +412,8 @@ fn take_flag(bytes: &mut &[u8]) -> Result<bool, CodecError> {
 mod tests {
     use super::*;
     use crate::membership::wire::recorded::{
-        SESSION_0_2_0, SESSION_0_3_0, SESSION_0_4_0, SESSION_0_5_0, SESSION_20F842F, recorded,
-        session,
+        SESSION_0_2_0, SESSION_0_3_0, SESSION_0_4_0, SESSION_0_5_0, SESSION_0_6_0, SESSION_20F842F,
+        recorded, session,
     };
 
     #[test]
@@ -465,10 +465,11 @@ mod tests {
         messages.extend(session(SESSION_0_3_0));
         messages.extend(session(SESSION_0_4_0));
         messages.extend(session(SESSION_0_5_0));
+        messages.extend(session(SESSION_0_6_0));
         messages.retain(|received| received.kind.ends_with(".all"));
         // The balancer shares these channels.
         messages.retain(|received| received.bytes[0] == VERSION);
-        assert_eq!(messages.len(), 77 + 186 + 195 + 230 + 220);
+        assert_eq!(messages.len(), 77 + 186 + 195 + 230 + 220 + 299);
         for received in messages {
             let message = Message::decode(&received.bytes).expect("readable");
             assert_eq!(message.encode(), received.bytes, "{message:?}");

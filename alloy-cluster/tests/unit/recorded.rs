@@ -11,6 +11,8 @@ pub(crate) const SESSION_0_3_0: &str = include_str!("../../fixtures/0.3.0/sessio
 pub(crate) const SESSION_0_4_0: &str = include_str!("../../fixtures/0.4.0/session.txt");
 /// The traffic from two agents of version 0.5.0, which bundle the messages of their groups.
 pub(crate) const SESSION_0_5_0: &str = include_str!("../../fixtures/0.5.0/session.txt");
+/// The traffic from two agents of version 0.6.0, during and after an outage of the endpoints.
+pub(crate) const SESSION_0_6_0: &str = include_str!("../../fixtures/0.6.0/session.txt");
 
 /// One line of a recorded session.
 pub(crate) struct Received {

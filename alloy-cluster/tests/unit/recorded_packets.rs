@@ -13,8 +13,8 @@ use crate::membership::node::{Identity, Life};
 use crate::membership::wire::codec::{self, Attributes};
 use crate::membership::wire::packet::{self, Head, PacketKind, cluster_hash};
 use crate::membership::wire::recorded::{
-    Received, SESSION_0_2_0, SESSION_0_3_0, SESSION_0_4_0, SESSION_0_5_0, SESSION_20F842F,
-    recorded, session,
+    Received, SESSION_0_2_0, SESSION_0_3_0, SESSION_0_4_0, SESSION_0_5_0, SESSION_0_6_0,
+    SESSION_20F842F, recorded, session,
 };
 use crate::membership::wire::seal::{KeyRing, Sealer};
 use crate::membership::wire::versions::Versions;
@@ -264,6 +264,11 @@ fn a_session_of_0_4_0() {
 #[test]
 fn a_session_of_0_5_0() {
     check_session(SESSION_0_5_0, 1_798_805_358_357, "0.5.0");
+}
+
+#[test]
+fn a_session_of_0_6_0() {
+    check_session(SESSION_0_6_0, 1_799_507_904_737, "0.6.0");
 }
 
 /// Two agents joined, and `c` left. No timer runs, because nobody would answer this node's probes.

@@ -230,7 +230,9 @@ fn take_sender_state(bytes: &mut &[u8], now: Instant) -> Result<SenderState, Cod
 mod tests {
     use super::*;
     use crate::dispatch::backlogs::wire::Message;
-    use crate::membership::wire::recorded::{SESSION_0_3_0, SESSION_0_4_0, SESSION_0_5_0, session};
+    use crate::membership::wire::recorded::{
+        SESSION_0_3_0, SESSION_0_4_0, SESSION_0_5_0, SESSION_0_6_0, session,
+    };
 
     #[test]
     fn reports_of_releases_are_read_and_written() {
@@ -238,9 +240,10 @@ mod tests {
         let mut messages = session(SESSION_0_3_0);
         messages.extend(session(SESSION_0_4_0));
         messages.extend(session(SESSION_0_5_0));
+        messages.extend(session(SESSION_0_6_0));
         // The kinds from 16 on are about copies.
         messages.retain(|received| received.kind.ends_with("#backlogs") && received.bytes[1] < 16);
-        assert_eq!(messages.len(), 59 + 64 + 59);
+        assert_eq!(messages.len(), 59 + 64 + 59 + 56);
         for received in messages {
             let (report, extension) = Extension::split(now, &received.bytes).expect("readable");
             let message = Message::decode(report).expect("readable");

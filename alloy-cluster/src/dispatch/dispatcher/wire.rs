@@ -194,16 +194,19 @@ fn take(bytes: &mut Bytes) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::membership::wire::recorded::{SESSION_0_3_0, SESSION_0_4_0, SESSION_0_5_0, session};
+    use crate::membership::wire::recorded::{
+        SESSION_0_3_0, SESSION_0_4_0, SESSION_0_5_0, SESSION_0_6_0, session,
+    };
 
     #[test]
     fn messages_of_releases_are_read_and_written() {
         let mut messages = session(SESSION_0_3_0);
         messages.extend(session(SESSION_0_4_0));
         messages.extend(session(SESSION_0_5_0));
+        messages.extend(session(SESSION_0_6_0));
         messages.retain(|received| received.kind.ends_with("#backlogs"));
         messages.retain(|received| Message::is_in(&received.bytes));
-        assert_eq!(messages.len(), 61 + 44 + 74);
+        assert_eq!(messages.len(), 61 + 44 + 74 + 47);
         for received in messages {
             let message = Message::decode(received.bytes.clone().into()).expect("readable");
             assert_eq!(message.encode(), received.bytes, "{message:?}");

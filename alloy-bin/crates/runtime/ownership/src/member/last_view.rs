@@ -112,6 +112,22 @@ mod tests {
     }
 
     #[test]
+    fn the_waits_that_0_6_0_has_saved_are_read() {
+        let fixture = Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("../../../tests/fixtures/storage/0.6.0-waits/cluster-members");
+        let [members, waits] =
+            [fixture.clone(), waits_path(&fixture)].map(|path| std::fs::read(path).unwrap());
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("cluster-members");
+        std::fs::write(&path, &members).unwrap();
+        std::fs::write(waits_path(&path), &waits).unwrap();
+        let hint = LastView::new(path).read();
+        assert_eq!(hint.encode(), waits);
+        assert_eq!(hint.without_waits().encode(), members);
+        assert_ne!(members, waits);
+    }
+
+    #[test]
     fn waits_survive_a_restart_in_a_file_of_their_own_until_the_members_change() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("cluster-members");
