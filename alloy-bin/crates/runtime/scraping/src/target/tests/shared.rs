@@ -141,6 +141,18 @@ async fn nothing_is_written_after_a_stall_until_the_target_is_claimed_again() {
 }
 
 #[tokio::test]
+async fn a_usual_success_is_accepted_only_while_the_member_may_act_on_the_target() {
+    let world = World::new().await;
+    let shard = acting(&world, &CancellationToken::new()).await;
+    let is_accepted = |key| {
+        SharedTarget::new(key, shard.keeper()).accept_usual_success(std::time::Instant::now())
+    };
+    until_async("it may act", [], || is_accepted(world.spec.key)).await;
+    // The member hears the other one, but has not claimed this key.
+    assert!(!is_accepted(world.spec.key + 1));
+}
+
+#[tokio::test]
 async fn a_member_that_hears_nobody_writes_failures_only_for_a_target_that_it_has_reached() {
     let (world, other) = (World::new().await, CancellationToken::new());
     let shard = acting(&world, &other).await;
