@@ -138,7 +138,8 @@ impl Outbox {
                 Place::Copy(name) => copies.push((name, logs.open(place)?.size())),
             }
         }
-        let settings = LogSettings::new(logs.folder.segment_bytes());
+        let mut settings = LogSettings::new(logs.folder.segment_bytes());
+        settings.window = logs.folder.window();
         dispatcher.open(settings, own.clone(), adopted, copies);
         let mut requests = Requests::default();
         requests.options = SinkOptions::one_at_a_time();

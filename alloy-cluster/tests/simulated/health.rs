@@ -1,5 +1,6 @@
 //! Members that cannot deliver or sync: their keys move only while they are better off elsewhere.
 
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
@@ -11,6 +12,12 @@ use tempfile::TempDir;
 const KEYS: Key = 30;
 const NAMES: [&str; 3] = ["a", "b", "c"];
 const STEP_MS: u64 = 100;
+
+thread_local! {
+    /// The time of the world, for the functions that decide about its requests.
+    static NOW_MS: Cell<u64> = const { Cell::new(0) };
+    static KEYS_OF_A: RefCell<Vec<Key>> = const { RefCell::new(Vec::new()) };
+}
 
 /// Members whose outboxes get one record a second for each of their keys.
 struct World {
@@ -26,11 +33,17 @@ struct World {
     sync_ms: [u64; 3],
     /// The time at which the newest delivered record of each key was appended.
     delivered_ms: BTreeMap<Key, u64>,
+    /// The number of records that have arrived after a newer one of their key.
+    overtaken: usize,
     _folder: TempDir,
 }
 
 impl World {
     fn new() -> World {
+        World::with_window(alloy_wal::Options::default().window)
+    }
+
+    fn with_window(window: u64) -> World {
         let mut network = Network::new(NetworkOptions::healthy(1), KEYS);
         NAMES.into_iter().for_each(|name| network.start(name));
         network.run_for(Duration::from_secs(10), |_| {});
@@ -38,6 +51,7 @@ impl World {
         let open = |(name, seed): (&str, u64)| {
             let options = alloy_wal::Options {
                 segment_bytes: 1 << 20,
+                window,
                 ..Default::default()
             };
             let logs = Directory::new(folder.path().join(name), options);
@@ -53,6 +67,7 @@ impl World {
             loses: |_, _| false,
             sync_ms: [2000; 3],
             delivered_ms: BTreeMap::new(),
+            overtaken: 0,
             _folder: folder,
         };
         world.run(15, |_| {});
@@ -66,6 +81,7 @@ impl World {
             for _ in 0..1000 / STEP_MS {
                 self.network.run_for(Duration::from_millis(STEP_MS), |_| {});
                 self.ms += STEP_MS;
+                NOW_MS.set(self.ms);
                 (0..NAMES.len()).for_each(|index| self.take_turn(index));
             }
             check(self);
@@ -101,8 +117,10 @@ impl World {
             let is_taken = !(self.fails)(name, &request.records);
             for record in request.records.iter().filter(|_| is_taken) {
                 let appended = record.bytes[..].try_into().expect("a time");
-                self.delivered_ms
-                    .insert(record.key, u64::from_le_bytes(appended));
+                let appended = u64::from_le_bytes(appended);
+                let newest = self.delivered_ms.entry(record.key).or_default();
+                self.overtaken += usize::from(appended < *newest);
+                *newest = appended.max(*newest);
             }
             outbox.handle_answer(now, request.id, is_taken);
         }
@@ -195,26 +213,83 @@ fn a_member_whose_tenants_are_refused_keeps_its_keys_while_empty_requests_pass()
     assert_eq!(world.shares()[0], 0);
 }
 
+/// Returns true if a request has a record that the member "a" has made after the first 15 s. They stand for a queue in which
+/// one bad record stops all others.
+fn has_record_of_a(records: &[Outgoing]) -> bool {
+    records.iter().any(|record| {
+        let ms = u64::from_le_bytes(record.bytes[..].try_into().expect("a time"));
+        ms > 15_000 && ms.is_multiple_of(1000)
+    })
+}
+
 #[test]
-fn records_that_always_fail_take_at_most_one_of_three_members_out() {
+fn records_that_fail_on_every_member_move_no_key_and_stop_no_other_member() {
     let mut world = World::new();
-    // Every request of a member fails once it has tried a record of the key 0, as if they all shared one queue.
-    world.fails = |name, records| {
-        thread_local!(static STOPPED: std::cell::RefCell<BTreeSet<String>> = Default::default());
-        STOPPED.with_borrow_mut(|stopped| {
-            if records.iter().any(|record| record.key == 0) {
-                stopped.insert(name.to_owned());
-            }
-            stopped.contains(name) && !records.is_empty()
-        })
-    };
-    let mut most_out = 0;
-    world.run(60, |world| {
-        let out = world.shares().into_iter().filter(|share| *share == 0);
-        most_out = out.count().max(most_out);
+    let usual = world.shares();
+    world.fails = |_, records| has_record_of_a(records);
+    world.run(120, |world| {
+        assert_eq!(world.shares(), usual);
+        assert!(world.stale() <= usual[0]);
     });
-    assert_eq!(most_out, 1);
-    assert!(world.stale() < KEYS as usize);
+    let adopted = |outbox: &Outbox| outbox.dispatcher().status().adopted_records;
+    assert!(world.outboxes.iter().map(adopted).sum::<u64>() > 0);
+}
+
+/// Lets "a" give up its keys without a trial, because even its empty requests fail. Its backlog then fails on every member.
+/// Returns the seconds until all keys are fresh, if that takes at most 100 s.
+fn fresh_again_after(window: u64) -> Option<u64> {
+    let mut world = World::with_window(window);
+    world.fails = |name, records| name == "a" || has_record_of_a(records);
+    while world.shares()[0] > 0 {
+        world.run(1, |_| {});
+    }
+    (0..100).find(|_| {
+        world.run(1, |_| {});
+        world.stale() == 0
+    })
+}
+
+#[test]
+fn a_backlog_that_stands_still_is_awaited_until_it_is_about_to_stop_the_other_keys() {
+    // Each key has a record a second. One of the two members has adopted the backlog, and the other waits for its reports.
+    assert_eq!(fresh_again_after(65_536), None);
+    let seconds = fresh_again_after(200);
+    assert!(matches!(seconds, Some(25..=45)), "{seconds:?}");
+}
+
+#[test]
+fn a_backlog_that_is_delivered_slowly_is_not_overtaken_although_the_window_is_full() {
+    let mut world = World::with_window(200);
+    KEYS_OF_A.set(Vec::from_iter(world.keys_of("a")));
+    // The store takes the backlog of one more key every 10 s, so the last one waits for longer than a standstill may last.
+    world.fails = |name, records| {
+        let taken = (NOW_MS.get().saturating_sub(30_000) / 10_000) as usize;
+        let is_early = |record: &Outgoing| {
+            let is_later = |keys: &Vec<Key>| keys.iter().skip(taken).any(|key| *key == record.key);
+            has_record_of_a(std::slice::from_ref(record)) && KEYS_OF_A.with_borrow(is_later)
+        };
+        name == "a" || records.iter().any(is_early)
+    };
+    world.run(60, |_| {});
+    assert!(world.stale() > 0);
+    world.run(80, |_| {});
+    assert_eq!((world.overtaken, world.stale()), (0, 0));
+}
+
+#[test]
+fn a_member_that_cannot_reach_the_store_gets_no_keys_back_in_an_outage() {
+    let mut world = World::new();
+    let usual = world.shares();
+    world.fails = |name, _| name == "a";
+    world.run(30, |_| {});
+    world.fails = |_, _| true;
+    world.run(60, |world| assert_eq!(world.shares()[0], 0));
+    world.fails = |name, _| name == "a";
+    world.run(10, |_| {});
+    assert_eq!((world.shares()[0], world.stale()), (0, 0));
+    world.fails = |_, _| false;
+    world.run(20, |_| {});
+    assert_eq!(world.shares(), usual);
 }
 
 #[test]

@@ -23,7 +23,7 @@ impl Backlog {
     /// left out, and their order is not kept.
     ///
     /// `records` is the number of undelivered records, which is only shown to people. `delivered` is any number that
-    /// changes when the member delivers something.
+    /// changes when the member delivers its oldest record.
     pub fn new(oldest: impl IntoIterator<Item = (Key, u64)>, records: u64, delivered: u64) -> Self {
         let mut oldest: Vec<_> = oldest.into_iter().collect();
         oldest.sort_unstable();

@@ -26,6 +26,9 @@ use crate::timeouts::MEMBER_TIMEOUT;
 
 /// The shortest wait for a living member that delivers nothing.
 const STANDSTILL_MIN: Duration = Duration::from_secs(60);
+/// The wait for records that make no progress, if this node's own data is about to stop behind it. It covers several of the
+/// longest back-offs of remote write.
+const STANDSTILL_WHEN_PRESSED: Duration = Duration::from_secs(30);
 /// The time after its start in which a node that sees no other member sends nothing, because it may still be joining.
 const JOIN_PATIENCE: Duration = Duration::from_secs(2);
 /// The longest delay of a report in which only the numbers for people have changed.
@@ -52,8 +55,8 @@ const SUPERSEDED_NAME_BYTES: usize = 100;
 ///    key can always be sent, and other keys do not wait.
 /// 2. A member that is gone is awaited for `wait`, also by members that start later. If it had no backlog, nothing
 ///    waits.
-/// 3. A living member is awaited until it has delivered nothing for twice that time, and at least a minute, while the
-///    destination took this node's data.
+/// 3. A living member is awaited until the awaited records have made no progress for twice that time, and at least a
+///    minute, while the destination took this node's data.
 /// 4. A node that was stalled or cut off sends nothing until it has exchanged reports with the members again.
 /// 5. A node that is cut off with a backlog holds the later records of these keys, if it is given its
 ///    [lease](Backlogs::set_lease). The hold ends 2.5 s after it reaches the destination or a member, or after `wait`.
@@ -82,6 +85,11 @@ pub struct Backlogs {
     recovery: Option<Recovery>,
     cut_off: CutOff,
     delivering_since: Option<Instant>,
+    /// The last progress of any backlog that records of this node wait for. One backlog can wait for another, so this
+    /// renews the wait for all of them.
+    awaited_progress_at: Instant,
+    /// True if the records that wait are about to stop all others of their log.
+    is_pressed: bool,
     outgoing: VecDeque<(NodeName, Bytes)>,
     #[cfg(feature = "testing")]
     checks: invariants::Checks,
@@ -165,6 +173,8 @@ impl Backlogs {
             recovery: None,
             cut_off: CutOff::default(),
             delivering_since: None,
+            awaited_progress_at: now,
+            is_pressed: false,
             outgoing: VecDeque::new(),
             #[cfg(feature = "testing")]
             checks: invariants::Checks::default(),
@@ -532,8 +542,15 @@ impl Backlogs {
             if before.revision > revision {
                 return;
             }
-            if before.backlog.delivered == backlog.delivered && !before.backlog.is_empty() {
+            let mut awaited = self.awaited_keys(&before.backlog).peekable();
+            let is_awaited = awaited.peek().is_some();
+            let has_progressed = before.backlog.delivered != backlog.delivered
+                || awaited.any(|(key, time)| !backlog.precedes(key, time.saturating_add(1)));
+            drop(awaited);
+            if !has_progressed && !before.backlog.is_empty() {
                 presence = before.presence;
+            } else if is_awaited {
+                self.awaited_progress_at = now;
             }
         }
         if !(backlog.is_empty() && before.is_none_or(|before| before.backlog.is_empty())) {
@@ -713,24 +730,33 @@ impl Backlogs {
 
     /// Returns the end of the wait for a member, or `None` if there is none in sight.
     fn awaited_until(&self, other: &Other) -> Option<Instant> {
-        match other.presence {
+        let awaited_until = match other.presence {
+            Presence::Present { delivered_at } => return self.standstill_end(delivered_at),
+            Presence::Absent { awaited_until, .. } => awaited_until,
+        };
+        // The stored time is that of the longest wait.
+        let after = |wait| {
+            let shortened = awaited_until.checked_sub(self.wait.saturating_sub(wait));
+            shortened.unwrap_or(awaited_until)
+        };
+        let is_present = |name: &NodeName| self.view.member(name).is_some();
+        let sender_state = other.sender_state.as_ref();
+        let wait = sender_state.and_then(|state| state.wait(&self.outcomes, is_present));
+        let end = wait.map_or(awaited_until, after);
+        let standstill_end = self.standstill_end(after(Duration::ZERO));
+        Some(standstill_end.map_or(end, |standstill_end| standstill_end.min(end)))
+    }
+
+    /// Returns the end of the wait for a backlog that has made no progress since this time, or `None` while the destination
+    /// takes nothing from this node either.
+    pub(crate) fn standstill_end(&self, since: Instant) -> Option<Instant> {
+        let patience = match self.is_pressed {
+            true => STANDSTILL_WHEN_PRESSED,
             // The member may itself be waiting for one that is gone, so its time is longer.
-            Presence::Present { delivered_at } => {
-                Some(delivered_at.max(self.delivering_since?) + STANDSTILL_MIN.max(2 * self.wait))
-            }
-            Presence::Absent { awaited_until, .. } => {
-                let is_present = |name: &NodeName| self.view.member(name).is_some();
-                let sender_state = other.sender_state.as_ref();
-                let Some(wait) = sender_state
-                    .and_then(|sender_state| sender_state.wait(&self.outcomes, is_present))
-                else {
-                    return Some(awaited_until);
-                };
-                // The stored time is that of the longest wait.
-                let shortened = awaited_until.checked_sub(self.wait.saturating_sub(wait));
-                Some(shortened.unwrap_or(awaited_until))
-            }
-        }
+            false => STANDSTILL_MIN.max(2 * self.wait),
+        };
+        let since = since.max(self.awaited_progress_at);
+        Some(since.max(self.delivering_since?) + patience)
     }
 
     /// Returns the time at which a node that is starting goes on without further reports.

@@ -2,19 +2,23 @@
 //!
 //! The member is unable when that age is above 10 s, and has not fallen for as long, while others deliver on time. The limit is
 //! higher if they have been late, too, so a fault that all share moves nothing. The member takes its work back when no other
-//! delivers any more. While all jobs of a pipeline fail, it has no records, and the time of these failures counts as that age.
+//! delivers any more, unless it cannot reach the destination at all and most members have work. While all jobs of a pipeline fail, it has no records, and the time of these failures counts as that age.
 //!
 //! If only requests with records fail, the cause is either this member's path or the records, which would stop the next member,
-//! too. So the member gives up its work, but only one member or fewer than half of them do that at the same time, and only
-//! if another member gets records through. That member's empty requests prove no more than this one's. If the answers are about
-//! the records' tenants, the cause is known, and the member keeps its work.
+//! too. So the member first gives only its backlog away, as a [`Trial`], and gives up its work if that is delivered. Only one
+//! member or fewer than half of them do that at the same time, and only if another member gets records through. That member's
+//! empty requests prove no more than this one's. If the answers are about the records' tenants, the cause is known, and the member
+//! keeps its work.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use alloy_wal::Wal;
 
 use super::context::Context;
-use super::types::{Action, Inability};
+use super::sent_log::SentLog;
+use super::trial::{Trial, Verdict};
+use super::types::{Action, Inability, LogName};
 use crate::dispatch::backlogs::sender_state::{Pace, SenderState};
 use crate::timeouts::{ANSWER_TIMEOUT, HEALTH_INTERVAL};
 
@@ -50,6 +54,10 @@ pub struct Progress {
 #[derive(Default)]
 pub(super) struct Health {
     pub(super) progress: Progress,
+    /// The time at which the destination has last taken records.
+    answered_at: Option<Instant>,
+    /// True if the own log has delivered all that it may before its window ends. Failures are then those of adopted logs.
+    pub(super) is_own_log_stopped: bool,
     /// True if the destination refuses the tenants of all records that fail.
     pub(super) are_tenants_refused: bool,
     /// The time for which every job of this member has failed.
@@ -68,6 +76,11 @@ pub(super) struct Health {
     pub(super) is_only_probing: bool,
     answers_on_time: u64,
     unable_since: Option<Instant>,
+    /// True if several members, and more than a third of all, have been without their work together with this one.
+    is_one_of_many: bool,
+    /// True if the member would give up its work now, if it knew that its records are not the cause.
+    is_trial_due: bool,
+    trial: Option<Trial>,
     /// The time before the member tries again. It doubles with each relapse, and is zero once a record is on time or an empty
     /// request fails. Until then, empty requests have passed beside late records, so they say nothing about this member.
     rest: Duration,
@@ -88,6 +101,25 @@ struct Probe {
 }
 
 impl Health {
+    pub(super) fn set_progress(&mut self, now: Instant, progress: Progress) {
+        if progress.answers != self.progress.answers {
+            self.answered_at = Some(now);
+        }
+        self.progress = progress;
+    }
+
+    /// Returns true if the destination takes this member's records, although some of them may keep failing.
+    pub(super) fn is_delivering(&self, now: Instant) -> bool {
+        let is_failing = self.progress.is_failing && !self.is_own_log_stopped;
+        self.answered_at
+            .is_some_and(|at| !is_failing || now < at + DELIVERY_AGE_MAX)
+    }
+
+    /// Returns true if another member should deliver this member's late records.
+    pub(super) fn needs_relief(&self, logs: &BTreeMap<LogName, SentLog>) -> bool {
+        self.inability().is_some() || self.trial.as_ref().is_some_and(|trial| trial.is_here(logs))
+    }
+
     /// Returns a number that grows when the destination answers.
     pub(super) fn successes(&self) -> u64 {
         self.progress.answers + self.probe.answers
@@ -191,6 +223,7 @@ impl Health {
         let delay = own.max(self.jobs_failing_for).min(ANSWER_TIMEOUT);
         self.delay = self.delay.mul_f64(fading).max(delay);
         self.overdue = overdue;
+        self.is_trial_due = false;
         if let Some(since) = self.unable_since {
             let rest = if self.probe.has_failed {
                 REST_MAX
@@ -203,7 +236,11 @@ impl Health {
             // A member that adopts a backlog is late, but it delivers. One without records of its own is neither.
             let is_shared = others().any(|other| !other.is_able && !other.has_given_up)
                 && !others().any(|other| is_on_time(other, now));
-            self.stuck_for = match is_shared {
+            // A fault that reaches the members in turn must not leave all work to the last one. Otherwise a member that
+            // cannot reach the destination would only have stale keys when that is back.
+            let given_up = 1 + others().filter(|other| other.has_given_up).count();
+            self.is_one_of_many |= given_up > 1 && 3 * given_up > 1 + others().count();
+            self.stuck_for = match is_shared && (self.is_one_of_many || !self.probe.has_failed) {
                 true => self.stuck_for + elapsed,
                 false => Duration::ZERO,
             };
@@ -229,10 +266,12 @@ impl Health {
                 self.lowest = overdue;
                 self.stuck_for = Duration::ZERO;
             }
-            if self.progress.is_failing {
+            // A log is paused while it is given away, so no request fails then.
+            let is_failing = self.progress.is_failing || self.trial.is_some();
+            let answered = self.probe.answered.filter(|_| is_failing);
+            let may_be_data = answered.is_some_and(|at| now < at + ANSWER_TIMEOUT);
+            if is_failing {
                 self.probe(context);
-                let answered = self.probe.answered;
-                let may_be_data = answered.is_some_and(|at| now < at + ANSWER_TIMEOUT);
                 let may_be_path = !self.are_tenants_refused && do_records_pass(context);
                 if may_be_data && !(may_be_path && may_one_more_give_up(context)) {
                     return;
@@ -242,14 +281,40 @@ impl Health {
             // A member that is not heard may have been on time only before a fault that all share.
             let mut others = context.backlogs.heard(now);
             if has_lasted && others.any(|other| other.is_able && is_on_time(other, now)) {
-                self.unable_since = Some(now);
-                self.stuck_for = Duration::ZERO;
-                self.rest = (self.rest * 2).clamp(REST_MIN, REST_MAX);
+                match may_be_data {
+                    true => self.is_trial_due = true,
+                    false => self.give_up(now),
+                }
             }
         }
     }
 
+    /// Begins or ends the trial that tells a fault of this member's path from one of its records.
+    pub(super) fn follow_trial(&mut self, context: &Context, logs: &BTreeMap<LogName, SentLog>) {
+        if self.is_trial_due && self.trial.is_none() {
+            self.trial = Trial::begin(context.now, logs);
+        }
+        let verdict = match &mut self.trial {
+            Some(trial) => trial.verdict(context, logs, self.progress.answers),
+            None => Verdict::Unknown,
+        };
+        match verdict {
+            Verdict::Pending => {}
+            Verdict::Delivered if may_one_more_give_up(context) => self.give_up(context.now),
+            Verdict::Unknown if self.is_trial_due => self.give_up(context.now),
+            Verdict::Delivered | Verdict::Unknown => self.trial = None,
+        }
+    }
+
+    fn give_up(&mut self, now: Instant) {
+        (self.unable_since, self.trial) = (Some(now), None);
+        self.is_one_of_many = false;
+        self.stuck_for = Duration::ZERO;
+        self.rest = (self.rest * 2).clamp(REST_MIN, REST_MAX);
+    }
+
     fn recover(&mut self) {
+        self.trial = None;
         self.stuck_for = Duration::ZERO;
         self.unable_since = None;
         self.probe.has_failed = false;

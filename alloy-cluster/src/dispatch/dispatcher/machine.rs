@@ -45,7 +45,8 @@ const ADOPTION_CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
 ///
 /// # Promises
 /// 1. A record is not sent while another log is known to have an older one of the same key. The oldest record of a key
-///    can always be sent, and other keys do not wait. Records that are older than a delivered one hold up nothing.
+///    can always be sent, and other keys do not wait. Records that are older than a delivered one hold up nothing. Nor do
+///    records that [stand still](Backlogs) while the destination takes others.
 /// 2. From its first failed or overdue request on, a log has a copy on another member, in another zone if there is one.
 ///    That member delivers the copy when the owner is gone, and an owner that returns does not repeat it.
 /// 3. Newer records wait for those of a member that is gone for twice the time that its uncopied records cover, and at
@@ -322,8 +323,8 @@ impl Dispatcher {
 
     /// Sets the results of the requests so far.
     pub fn set_progress(&mut self, now: Instant, progress: Progress) {
-        self.health.progress = progress;
-        let is_delivering = progress.answers > 0 && !progress.is_failing;
+        self.health.set_progress(now, progress);
+        let is_delivering = self.health.is_delivering(now);
         self.context.backlogs.set_delivering(now, is_delivering);
     }
 
@@ -665,6 +666,10 @@ impl Dispatcher {
         if is_late || is_held || self.health.progress.is_failing || self.is_handing_over {
             own.fall_behind();
         }
+        let is_pressed = own.is_nearly_stopped(self.settings.window);
+        self.context.backlogs.set_pressed(is_pressed);
+        self.health.is_own_log_stopped =
+            is_pressed && own.log.cursor().ahead > 0 && own.oldest_sent_ms().is_none();
         self.health
             .watch_syncs(now, &*own.log.wal, self.settings.sync_interval);
     }
@@ -675,6 +680,7 @@ impl Dispatcher {
         let due_ms = now_ms.saturating_sub(self.settings.batch_wait.as_millis() as u64);
         let overdue = |stamp_ms| Duration::from_millis(due_ms.saturating_sub(stamp_ms));
         for log in self.logs.values_mut() {
+            log.follow_progress(&mut self.context);
             if let Some(stamp_ms) = log.note_delivered(&mut self.context.backlogs.marks) {
                 self.health.handle_delivered(now_ms, overdue(stamp_ms));
                 // Logs with records of the same keys take turns, and the next turn begins with a report.
@@ -694,6 +700,7 @@ impl Dispatcher {
             oldest_ms.map(overdue).unwrap_or_default(),
             own_ms.map(overdue).unwrap_or_default(),
         );
+        self.health.follow_trial(&self.context, &self.logs);
         if self.is_empty() {
             self.context.backlogs.marks.forget_other_runs();
         } else if is_ready
@@ -712,7 +719,7 @@ impl Dispatcher {
 
     fn advance_logs(&mut self) {
         let is_informed = self.context.backlogs.is_ready();
-        let is_unable = self.inability().is_some();
+        let is_unable = self.health.needs_relief(&self.logs);
         let is_compared = self
             .logs
             .get(&LogName::Own)

@@ -13,7 +13,7 @@
 //! | `stamps.rs` | the clock by which records are ordered |
 //! | `copier.rs`, `stream.rs` | the owner's side of a copy |
 //! | `copies.rs` | the holder's side of a copy |
-//! | `health.rs` | a member that cannot store or deliver in time |
+//! | `health.rs`, `trial.rs` | a member that cannot store or deliver in time; the test of whether its records are the cause |
 //! | `wire.rs`, `saved.rs` | the byte formats of messages and of the saved state |
 //! | `machine/invariants.rs`, `copies/invariants.rs` | the checks that run in tests |
 
@@ -29,6 +29,7 @@ mod saved;
 mod sent_log;
 mod stamps;
 mod stream;
+mod trial;
 mod types;
 mod wire;
 

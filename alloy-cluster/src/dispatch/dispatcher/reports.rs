@@ -108,6 +108,11 @@ fn sum(logs: &BTreeMap<LogName, SentLog>) -> Backlog {
     if records == 0 {
         return Backlog::default();
     }
-    let delivered = logs.values().map(|log| log.log.next_undelivered(0)).sum();
+    // A member that delivers only newer records of another log brings no wait nearer to its end.
+    let cursors = logs.values().map(|log| log.log.cursor());
+    let oldest = cursors.filter_map(|cursor| Some((cursor.oldest_stamp_ms?, cursor.acknowledged)));
+    let delivered = oldest
+        .min()
+        .map_or(0, |(stamp_ms, position)| stamp_ms + position);
     Backlog::new(backlogs().flat_map(Backlog::keys), records, delivered)
 }

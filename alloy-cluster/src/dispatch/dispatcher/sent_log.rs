@@ -37,6 +37,7 @@ use super::types::{Action, Copied, HandedOver, LogName, OpenLog, RecordHead, Sco
 use crate::dispatch::backlogs::Backlog;
 use crate::dispatch::backlogs::marks::Marks;
 use crate::dispatch::backlogs::sender_state::LogSpan;
+use crate::sharding::Key;
 
 /// The time for which a log keeps its copy after it has caught up, so that a flapping destination does not cause a new
 /// one each time.
@@ -67,6 +68,10 @@ pub(super) struct SentLog {
     sending: Sending,
     /// The position before which the former owner has delivered the records, as far as that was acted on.
     delivered_end: Position,
+    /// The number of acknowledged records of an adopted log, and the time at which it has last changed.
+    progress: Option<(u64, Instant)>,
+    /// False if the log is adopted, and has made no progress for so long that other logs no longer wait for it.
+    pub(super) is_awaited: bool,
 }
 
 /// The facts about this member that concern all its logs.
@@ -111,6 +116,8 @@ impl SentLog {
             earlier_end: None,
             sending: Sending::Paused,
             delivered_end: 0,
+            progress: None,
+            is_awaited: true,
         }
     }
 
@@ -172,6 +179,37 @@ impl SentLog {
 
     pub(super) fn backlog(&self) -> Option<&Backlog> {
         self.backlog.as_ref()
+    }
+
+    /// Returns true if records of other logs with this key and stamp have to wait for this one.
+    pub(super) fn holds_up(&self, key: Key, stamp_ms: u64) -> bool {
+        let backlog = self.backlog().filter(|_| self.is_awaited);
+        backlog.is_some_and(|backlog| backlog.precedes(key, stamp_ms))
+    }
+
+    /// Ends the wait for an adopted log that stands still, by the rule for the backlog of another member.
+    pub(super) fn follow_progress(&mut self, context: &mut Context) {
+        if self.name == LogName::Own {
+            return;
+        }
+        let (now, cursor) = (context.now, self.log.cursor());
+        let acknowledged = cursor.acknowledged + cursor.ahead;
+        if self
+            .progress
+            .take_if(|(before, _)| *before != acknowledged)
+            .is_some()
+        {
+            context.backlogs.note_adopted_progress(now);
+        }
+        let (_, since) = *self.progress.get_or_insert((acknowledged, now));
+        let end = context.backlogs.standstill_end(since);
+        self.is_awaited = end.is_none_or(|end| now < end);
+    }
+
+    /// Returns true if the caller has read three quarters of a window past the oldest undelivered record.
+    pub(super) fn is_nearly_stopped(&self, window: u64) -> bool {
+        let read = self.gate.last_read().map_or(0, |head| head.position);
+        read.saturating_sub(self.log.next_undelivered(0)) >= window / 4 * 3
     }
 
     pub(super) fn newest_ms(&self) -> u64 {

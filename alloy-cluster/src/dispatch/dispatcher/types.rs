@@ -44,6 +44,8 @@ pub struct LogSettings {
     pub segment_bytes: u64,
     /// False if the destination takes records in any order.
     pub is_ordered: bool,
+    /// The [window](alloy_wal::Options::window) of the logs: the most records by which delivery can pass one that waits.
+    pub window: u64,
 }
 
 impl LogSettings {
@@ -54,6 +56,7 @@ impl LogSettings {
             sync_interval: Duration::ZERO,
             segment_bytes,
             is_ordered: true,
+            window: alloy_wal::Options::default().window,
         }
     }
 }

@@ -36,6 +36,13 @@ impl Backlogs {
         keys.filter(|(key, _)| self.holds_up(other, *key, u64::MAX))
     }
 
+    /// Returns the keys of another backlog of which this node has reported newer records, each with the time of its oldest one.
+    pub(super) fn awaited_keys(&self, backlog: &Backlog) -> impl Iterator<Item = (Key, u64)> {
+        let own_oldest = |key| self.own.as_ref()?.oldest_of(key);
+        let keys = backlog.keys();
+        keys.filter(move |(key, time)| own_oldest(*key).is_some_and(|own| *time < own))
+    }
+
     /// Returns true if a change of this node's backlog can end or begin the wait of another member.
     pub(super) fn is_urgent(&self, before: &Backlog, after: &Backlog) -> bool {
         if before.is_empty() != after.is_empty() || before.oldest.len() != after.oldest.len() {

@@ -6,6 +6,7 @@ use super::{Backlogs, COUNTS_INTERVAL, Presence};
 use crate::dispatch::backlogs::Backlog;
 use crate::dispatch::backlogs::sender_state::{CopyId, CopyOutcome, Ended, SenderState};
 use crate::membership::NodeName;
+use crate::sharding::Key;
 use crate::timeouts::ANSWER_TIMEOUT;
 
 impl Backlogs {
@@ -30,6 +31,24 @@ impl Backlogs {
         if let Some(due) = due {
             self.report_by(due);
         }
+    }
+
+    /// Sets whether the records that wait are about to stop all others of their log.
+    pub(crate) fn set_pressed(&mut self, is_pressed: bool) {
+        self.is_pressed = is_pressed;
+    }
+
+    /// Notes that this node has delivered records of a backlog that it has adopted.
+    pub(crate) fn note_adopted_progress(&mut self, now: Instant) {
+        self.awaited_progress_at = now;
+    }
+
+    /// Returns true if a member that is living or awaited has a record of the key that is older than `time`.
+    pub(crate) fn has_older_elsewhere(&self, key: Key, time: u64) -> bool {
+        self.others.values().any(|other| {
+            let is_present = matches!(other.presence, Presence::Present { .. });
+            (is_present || other.is_awaited) && other.backlog.precedes(key, time)
+        })
     }
 
     /// Returns the members in the view that take part in copies.

@@ -129,12 +129,8 @@ impl Dispatcher {
                 return Some(Order::Late);
             }
         }
-        let has_older = self.logs.iter().any(|(other, log)| {
-            *other != name
-                && log
-                    .backlog()
-                    .is_some_and(|log| log.precedes(key, head.stamp_ms))
-        });
+        let mut others = self.logs.iter().filter(|(other, _)| **other != name);
+        let has_older = others.any(|(_, log)| log.holds_up(key, head.stamp_ms));
         let waits = has_older || !backlogs.may_send(key, head.stamp_ms);
         #[cfg(feature = "testing")]
         if !waits {

@@ -94,7 +94,8 @@ impl Dispatcher {
     pub(super) fn check_sent(&self, name: LogName, head: &RecordHead) {
         let (key, stamp_ms) = (head.flow.key, head.stamp_ms);
         let others = self.logs.iter().filter(|(other, _)| **other != name);
-        let mut oldest = others.filter_map(|(_, log)| log.backlog()?.oldest_of(key));
+        let awaited = others.filter(|(_, log)| log.is_awaited);
+        let mut oldest = awaited.filter_map(|(_, log)| log.backlog()?.oldest_of(key));
         let backlogs = &self.context.backlogs;
         assert!(
             oldest.all(|oldest_ms| oldest_ms >= stamp_ms)

@@ -46,6 +46,7 @@ impl Dispatching {
             let mut settings = LogSettings::new(own.options.log.segment_bytes);
             settings.batch_wait = own.options.batching.deadline;
             settings.sync_interval = own.options.log.sync_interval;
+            settings.window = crate::wal::endpoint_log::WINDOW;
             settings.is_ordered = !own.options.endpoint.takes_spans;
             let open = |log: &Sender| log.endpoint_log.for_dispatcher();
             let adopted = adopted.iter().map(|(name, log)| (*name, open(log)));
