@@ -29,7 +29,7 @@ use crate::settings::policy::Protocol;
 use crate::wal::endpoint_log::{EndpointLog, now_ms};
 use crate::wal::set_aside::Level;
 use crate::{Clear, Piece, Policy, Rejection};
-use alloy_cluster::timeouts::{ANSWER_TIMEOUT, IDLE_INTERVAL};
+use alloy_cluster::timeouts::IDLE_INTERVAL;
 use alloy_system::Reason;
 use alloy_system::internal::SENT_ELSEWHERE;
 
@@ -173,16 +173,6 @@ impl Delivery {
         of_bytes.max(items as f64 / self.items_max() as f64)
     }
 
-    /// Returns the round trip from which no request is added, because further ones can double it.
-    pub(super) fn round_trip_max(&self) -> Duration {
-        let before_timeout = self.options.endpoint.timeout / 3;
-        match self.policy.has_series {
-            true => before_timeout,
-            // The spans of a request that a stop or a reload cuts off are stored twice.
-            false => before_timeout.min(ANSWER_TIMEOUT / 2),
-        }
-    }
-
     /// Returns the number of items in a full request.
     pub(super) fn items_max(&self) -> usize {
         let learned = self.client.size.items_max();
@@ -306,20 +296,29 @@ impl Delivery {
             || set_aside.has_tenant(tenant) && routes.works()
     }
 
+    /// Returns true if the tenant [fails alone](Delivery::fails_alone), and the endpoint does not merely take its data slowly.
+    pub(super) fn is_stuck(&self, tenant: &Tenant) -> bool {
+        let Client {
+            set_aside, routes, ..
+        } = &*self.client;
+        routes.is_stuck(&(tenant.clone(), None), self.options.tenant_patience)
+            || set_aside.has_tenant(tenant) && routes.works()
+    }
+
     /// Returns true also if no other tenant could be tried. An endpoint whose records name no tenant may have no other.
     pub(super) fn may_fail_alone(&self, tenant: &Tenant) -> bool {
         let is_only_one = || self.client.routes.is_only_failing(&(tenant.clone(), None));
         self.fails_alone(tenant) || tenant.is_some() && is_only_one()
     }
 
-    /// Returns true if the record moves to the data that is set aside, because its tenant fails alone and is in the way.
+    /// Returns true if the record moves to the data that is set aside, because its tenant is stuck and in the way.
     ///
     /// IMPORTANT: that data has no copy on another member, and newer data on other members does not wait for it.
     pub(crate) fn is_to_set_aside(&self, pending: &Pending) -> bool {
         let tenant = &pending.piece.tenant;
         let end = self.set_aside_before.borrow().get(tenant).copied();
         end.is_some_and(|end| pending.record < end)
-            && self.fails_alone(tenant)
+            && self.is_stuck(tenant)
             && self.client.set_aside.has_room()
     }
 

@@ -1,8 +1,13 @@
 //! The requests that the lanes of an endpoint send side by side, and whether reading their series is worth the CPU.
-//! `request_limit.rs` has their number for each tenant.
+//! `request_limit.rs` has the rule for their number for each tenant.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::request_limit::RequestLimit;
+use alloy_ownership::internal::lock;
 
 /// The number of requests whose series can be read during one round trip, below which extra requests only cost CPU.
 const READS_PER_ROUND_TRIP_MIN: u32 = 4;
@@ -40,6 +45,33 @@ impl ExtraRequests {
         self.round_trip = (self.round_trip * 3 + elapsed) / 4;
         // The time fades, so that it is measured again.
         self.reading -= self.reading / 32;
+    }
+}
+
+/// The requests of one tenant in one log. Each of its lanes may always have one.
+pub(super) struct TenantRequests {
+    /// Each lane that has a request or waits to repeat one has a clone, and so has each extra request.
+    running: Arc<()>,
+    pub(super) limit: Mutex<RequestLimit>,
+}
+
+impl TenantRequests {
+    pub(super) fn new(requests_max: usize, timeout: Duration) -> Arc<Self> {
+        Arc::new(TenantRequests {
+            running: Arc::default(),
+            limit: Mutex::new(RequestLimit::new(requests_max, timeout)),
+        })
+    }
+
+    /// Counts a request until the result is dropped.
+    pub(super) fn count(&self) -> Arc<()> {
+        self.running.clone()
+    }
+
+    /// Returns true if a lane whose oldest queued record has this age may begin a further request.
+    pub(super) fn allows_extra(&self, lag: Duration) -> bool {
+        let running = Arc::strong_count(&self.running) - 1;
+        lock(&self.limit).allows(Instant::now(), running, lag)
     }
 }
 

@@ -11,9 +11,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::backoff::Tries;
 use super::delivery::Delivery;
+use super::extra_requests::TenantRequests;
 use super::invariants::{Invariants, check_order};
 use super::passing::{self, PASSING_INTERVAL};
-use super::request_limit::RequestLimit;
 use super::search::Quarantine;
 use super::sender::Sender;
 use super::side_by_side::send_backlog;
@@ -99,8 +99,8 @@ pub(crate) struct Lane {
     changed: Notify,
     quarantine: Mutex<Quarantine>,
     pub(super) invariants: Invariants,
-    /// The limit that the lanes of the tenant share.
-    pub(super) limit: Arc<RequestLimit>,
+    /// The requests of all lanes of the tenant.
+    pub(super) requests: Arc<TenantRequests>,
     /// True if all records of the lane are behind the high-water marks of their keys.
     pub(crate) is_late: bool,
 }
@@ -113,13 +113,13 @@ struct Queue {
 }
 
 impl Lane {
-    pub(super) fn new(limit: Arc<RequestLimit>) -> Self {
+    pub(super) fn new(requests: Arc<TenantRequests>) -> Self {
         Lane {
             queue: Mutex::default(),
             changed: Notify::new(),
             quarantine: Mutex::default(),
             invariants: Invariants::default(),
-            limit,
+            requests,
             is_late: false,
         }
     }
@@ -180,7 +180,12 @@ impl Lane {
         let now_ms = delivery.endpoint_log.stamp_ms();
         let oldest_ms = lock(&self.queue).records.front().map(|one| one.stamp_ms);
         let lag = Duration::from_millis(now_ms.saturating_sub(oldest_ms.unwrap_or(now_ms)));
-        self.limit.allows_extra(lag)
+        self.requests.allows_extra(lag)
+    }
+
+    /// Waits until the queue may have changed. Only the lane's own task may call this.
+    pub(super) async fn changed(&self) {
+        self.changed.notified().await;
     }
 
     /// Returns records to the front of the queue.
@@ -206,7 +211,7 @@ impl Lane {
             .run_until_cancelled(self.next_batch(delivery, &mut flushes))
             .await
         {
-            let _busy = self.limit.busy_lane();
+            let _busy = self.requests.count();
             if delivery.deliver(self, batch, &mut tries).await.is_err() {
                 return;
             }

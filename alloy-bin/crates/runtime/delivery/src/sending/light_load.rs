@@ -29,15 +29,15 @@ pub(super) fn due_lane(
 mod tests {
     use bytes::Bytes;
 
+    use super::super::extra_requests::TenantRequests;
     use super::super::lane::Pending;
-    use super::super::request_limit::RequestLimit;
     use super::*;
     use crate::Piece;
 
     /// Gives each lane a record of this size, the last lane first. Returns the index of the lane that is due after the wait.
     async fn due(sizes: [u32; 3], waited_ms: u64, deadline_ms: u64) -> Option<usize> {
-        let limit = RequestLimit::new(Duration::from_secs(1));
-        let lanes = sizes.map(|_| Some(Arc::new(Lane::new(limit.clone()))));
+        let requests = TenantRequests::new(1, Duration::from_secs(1));
+        let lanes = sizes.map(|_| Some(Arc::new(Lane::new(requests.clone()))));
         for (lane, items) in lanes.iter().zip(sizes).rev() {
             tokio::time::advance(Duration::from_millis(1)).await;
             let piece = Piece {

@@ -10,7 +10,7 @@
 //! | `light_load.rs` | sends a request early if the lanes only fill one together |
 //! | `passing.rs` | lets other lines pass those of shared files that wait for other members |
 //! | `side_by_side.rs` | sends several requests of a lane that is behind at once |
-//! | `request_limit.rs`, `slow_start.rs`, `rate_limit.rs`, `extra_requests.rs` | the number of these requests for each tenant, and for the endpoint |
+//! | `request_limit.rs`, `extra_requests.rs` | the rule for the number of these requests; those that run for each tenant, and for the endpoint |
 //! | `delivery.rs`, `sent.rs`, `backoff.rs` | delivers a batch; the result of a request; the back-off |
 //! | `search.rs` | sends a request in parts, if the endpoint does not take it whole |
 //! | `aside.rs` | sends the data that is set aside |
@@ -47,7 +47,6 @@ mod light_load;
 pub(crate) mod otlp;
 mod passing;
 pub(crate) mod pause;
-pub(crate) mod rate_limit;
 mod reader;
 pub(crate) mod request;
 mod request_limit;
@@ -58,5 +57,4 @@ mod search;
 pub(crate) mod sender;
 pub(crate) mod sent;
 mod side_by_side;
-mod slow_start;
 pub(crate) mod tenant_lanes;

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use http::Uri;
 use tokio::time::Instant;
@@ -87,6 +88,18 @@ impl Routes {
         state.works() && alone.is_some_and(|(_, failures)| failures >= FAILURES_ALONE)
     }
 
+    /// Returns true if the route fails alone, and is not merely slow: nothing of it was taken for `patience`, and it has failed
+    /// for a quarter of that time. Its last success may be long ago, as after an outage.
+    pub(crate) fn is_stuck(&self, name: &RouteName, patience: Duration) -> bool {
+        let is_slow = |route: &Route| {
+            route.taken.is_some_and(|at| at.elapsed() < patience)
+                || route
+                    .alone
+                    .is_some_and(|(since, _)| since.elapsed() < patience / 4)
+        };
+        self.fails_alone(name) && !lock(&self.0).routes.get(name).is_some_and(is_slow)
+    }
+
     /// Returns true if the last request of this route has failed, and that of no other.
     pub(crate) fn is_only_failing(&self, name: &RouteName) -> bool {
         let state = lock(&self.0);
@@ -110,13 +123,18 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
-    /// Each letter is a request of that tenant. One in upper case is taken, and one in lower case fails.
+    fn name(letter: char) -> RouteName {
+        (Some(letter.to_lowercase().to_string().into()), None)
+    }
+
     async fn a_fails_alone(requests: &str) -> bool {
-        let name = |letter: char| (Some(letter.to_lowercase().to_string().into()), None);
+        after(requests).await.fails_alone(&name('a'))
+    }
+
+    /// Each letter is a request of that tenant, and takes a second. One in upper case is taken, and one in lower case fails.
+    async fn after(requests: &str) -> Routes {
         let routes = Routes::default();
         for letter in requests.chars() {
             tokio::time::advance(Duration::from_secs(1)).await;
@@ -125,7 +143,26 @@ mod tests {
                 false => routes.failed(name(letter), Instant::now()),
             }
         }
-        routes.fails_alone(&name('a'))
+        routes
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_tenant_is_stuck_only_if_nothing_of_it_is_taken_for_long() {
+        let patience = crate::Options::TENANT_PATIENCE;
+        // The first requests, the seconds for which the tenant then fails beside a healthy one, and the result.
+        for (first, seconds, is_stuck) in [
+            ("", 16, false),
+            ("", 26, true),
+            ("A", 70, false),
+            ("A", 84, true),
+            (&*format!("A{}", "ba".repeat(100)), 16, false),
+            (&*format!("A{}", "ba".repeat(100)), 26, true),
+        ] {
+            let routes = after(&format!("{first}{}", "aB".repeat(seconds / 2))).await;
+            assert!(routes.fails_alone(&name('a')));
+            let found = routes.is_stuck(&name('a'), patience);
+            assert_eq!(found, is_stuck, "{first}, {seconds} s");
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,10 +1,10 @@
 //! Sends the next requests of a lane that is behind at the same time. A series is in only one of the records that are
 //! under way, so no sample can overtake another, and any of these requests can be repeated. Spans have no order.
 //!
-//! A single failure is repeated once beside the other requests. After any other request that is not taken, no further
+//! A request that fails by chance is repeated beside the others. After any other request that is not taken, no further
 //! one begins. The rest goes back to the lane, which retries or splits that request alone, and then goes on side by side.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +15,6 @@ use super::backoff::Tries;
 use super::delivery::{Closing, Delivery, Failure, Sent};
 use super::invariants::check_acknowledged;
 use super::lane::{Lane, Pending};
-use super::request_limit::Place;
 use super::sender::Sender;
 use crate::refusals::answer::Obstacle;
 use alloy_formats::telemetry::is_shared_lane;
@@ -24,6 +23,8 @@ use alloy_ownership::internal::lock;
 
 /// A lane is behind if its full requests would take this long one by one. Less is not worth reading their series.
 const BEHIND: Duration = Duration::from_millis(500);
+/// The most failures in a row that may be chance, of one request or of all. If one request in five fails, one in 600 gets past that.
+const FAILURES_BY_CHANCE: u32 = 3;
 
 /// The requests of one lane that are under way together. The sender's memory limit bounds their records.
 #[derive(Default)]
@@ -34,9 +35,9 @@ struct SideBySide {
     series: HashSet<u64>,
     tasks: JoinSet<Result<Sent, Closing>>,
     /// The permissions of the tenant and of the endpoint for each task but one.
-    extra: Vec<(Place, Arc<()>)>,
-    /// The tasks that repeat a request.
-    repeats: HashSet<Id>,
+    extra: Vec<[Arc<()>; 2]>,
+    /// The tasks that repeat a request, each with the failures of that request.
+    repeats: HashMap<Id, u32>,
 }
 
 /// Sends as long as the lane has requests that can overlap. The lane must have no other request.
@@ -48,16 +49,22 @@ pub(super) async fn send_backlog(sender: &Arc<Sender>, lane: &Arc<Lane>, tries: 
         return;
     }
     let mut requests = SideBySide::default();
-    let (mut is_well, mut was_taken) = (true, true);
+    let (mut is_well, mut failures) = (true, 0);
     loop {
         while is_well && requests.begin(sender, lane).is_some() {}
+        // At a slow endpoint, the next request fills long before an answer comes.
+        let lacks_records = is_well && lane.full_requests(delivery) == 0;
         // A task that has panicked has made the component fail.
-        let ended = requests.tasks.join_next_with_id().await;
+        let ended = tokio::select! {
+            biased;
+            ended = requests.tasks.join_next_with_id() => ended,
+            () = lane.changed(), if lacks_records => continue,
+        };
         let is_taken = matches!(ended, Some(Ok((_, Ok(Sent::Taken)))));
-        let follows_success = std::mem::replace(&mut was_taken, is_taken);
+        failures = if is_taken { 0 } else { failures + 1 };
         if let Some(Ok((task, Ok(Sent::Failed(failure))))) = &ended
             && is_well
-            && follows_success
+            && failures <= FAILURES_BY_CHANCE
             && requests.may_repeat(*task, failure)
         {
             requests.repeat(*task, sender, lane);
@@ -89,7 +96,7 @@ impl SideBySide {
         let delivery = &sender.delivery;
         let permit = lock(&delivery.client.extra).try_take(delivery.policy.requests_max?)?;
         // The first request needs no permission, but without a second one its series would be read in vain.
-        if !lane.may_add_request(delivery) || lane.full_requests(delivery) == 0 {
+        if lane.full_requests(delivery) == 0 || !lane.may_add_request(delivery) {
             return None;
         }
         let batch = lane.take_batch(delivery);
@@ -104,7 +111,7 @@ impl SideBySide {
         lane.invariants
             .check_not_overtaken(&batch, oldest, delivery);
         if !self.tasks.is_empty() {
-            self.extra.push((lane.limit.extra(), permit));
+            self.extra.push([lane.requests.count(), permit]);
         }
         let copy = Vec::from_iter(batch.iter().map(|one| one.part(one.content())));
         let task = self.start_task(sender, lane, copy, Duration::ZERO);
@@ -119,15 +126,23 @@ impl SideBySide {
         matches!(failure.obstacle, Obstacle::Unavailable | Obstacle::Outage)
             && failure.after.is_none()
             && !self.tasks.is_empty()
-            && !self.repeats.contains(&task)
+            && self
+                .repeats
+                .get(&task)
+                .is_none_or(|failures| *failures < FAILURES_BY_CHANCE)
     }
 
-    /// Sends the request of a task again, after the shortest back-off.
+    /// Sends the request of a task again, after a back-off.
     fn repeat(&mut self, failed: Id, sender: &Arc<Sender>, lane: &Arc<Lane>) {
         let records = self.records.iter().filter(|(.., task)| *task == failed);
         let copy = Vec::from_iter(records.map(|(one, ..)| one.part(one.content())));
-        let repeat = self.start_task(sender, lane, copy, sender.options.retry.min_backoff);
-        self.repeats.insert(repeat);
+        let (retry, failures) = (
+            sender.options.retry,
+            self.repeats.remove(&failed).unwrap_or(0),
+        );
+        let wait = retry.min_backoff.saturating_mul(1 << failures);
+        let repeat = self.start_task(sender, lane, copy, wait.min(retry.max_backoff));
+        self.repeats.insert(repeat, failures + 1);
         for (.., task) in self.records.iter_mut().filter(|(.., task)| *task == failed) {
             *task = repeat;
         }

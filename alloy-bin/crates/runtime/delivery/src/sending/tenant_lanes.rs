@@ -11,9 +11,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use super::extra_requests::TenantRequests;
 use super::lane::{Lane, Pending};
 use super::light_load::due_lane;
-use super::request_limit::RequestLimit;
 use super::routes::Tenant;
 use super::sample_times::{Entry, SampleTimes, TOGETHER_MS, Times};
 use super::sender::Sender;
@@ -91,7 +91,7 @@ pub(crate) struct TenantLanes {
     /// Each record in a lane has a clone of this. The last record of a lane can be delivered before earlier ones.
     records: Arc<()>,
     ended: CancellationToken,
-    limit: Arc<RequestLimit>,
+    requests: Arc<TenantRequests>,
     times: Arc<SampleTimes>,
     shared: Room,
     reserve: Option<Room>,
@@ -113,7 +113,10 @@ impl TenantLanes {
             records: Arc::default(),
             late: BTreeSet::new(),
             ended: log.delivery.closing.child_token(),
-            limit: RequestLimit::new(log.delivery.round_trip_max()),
+            requests: TenantRequests::new(
+                log.delivery.policy.requests_max.unwrap_or(1),
+                log.options.endpoint.timeout,
+            ),
             // The stamps of data that is set aside are those of its move.
             times: SampleTimes::new(if log.delivery.is_aside {
                 0
@@ -200,9 +203,6 @@ impl TenantLanes {
             clearance.waits(origin);
         }
         let delivery = &self.log.delivery;
-        if delivery.policy.requests_max.is_some() {
-            self.limit.note_record(stamp_ms, delivery.share([&piece]));
-        }
         let times = self.need(position, stamp_ms, &piece).times;
         let is_late = self.late.remove(&position);
         let index = if is_late {
@@ -212,7 +212,7 @@ impl TenantLanes {
         };
         self.deferred.remove(&position);
         let lane = self.lanes[index].get_or_insert_with(|| {
-            let mut lane = Lane::new(self.limit.clone());
+            let mut lane = Lane::new(self.requests.clone());
             lane.is_late = is_late;
             let lane = Arc::new(lane);
             let log = self.log.clone();

@@ -27,7 +27,7 @@ pub struct Options {
     pub batching: Batching,
     /// The disk space and the times that the log may use.
     pub log: LogLimits,
-    /// This has no effect. A failing tenant is set aside when it is about to stop the others.
+    /// The time in which the endpoint must have taken nothing of a tenant before its data may be set aside.
     pub tenant_patience: Duration,
     /// Decides whether this node sends a record that other nodes may send too.
     pub clearance: Option<Arc<dyn Clearance>>,
@@ -212,8 +212,8 @@ pub struct LogLimits {
 }
 
 impl Options {
-    /// The default of `tenant_patience`.
-    pub const TENANT_PATIENCE: Duration = Duration::from_secs(300);
+    /// The default of `tenant_patience`. It covers a rate limit that counts by the minute, and the back-off after it.
+    pub const TENANT_PATIENCE: Duration = Duration::from_secs(80);
 }
 
 impl Batching {

@@ -29,7 +29,13 @@ fn scrape(lane: u64, time: i64, metrics: impl Iterator<Item = u64>) -> Vec<Piece
     metrics.map(record).collect()
 }
 
+/// Makes the accepted records so old that they count as waiting for the limit.
+fn age(outbox: &Outbox) {
+    outbox.endpoint_log.set_stamp_lead(60_000);
+}
+
 async fn deliver(outbox: &Outbox) {
+    age(outbox);
     let sending = send(outbox);
     bounded(outbox.endpoint_log.delivered()).await;
     sending.stop().await;
@@ -77,6 +83,7 @@ async fn each_series_keeps_its_order_across_failures_and_restarts() {
             }
         }
         for _ in 0..3 {
+            age(&outbox);
             let sending = send(&outbox);
             store.has(store.stored().len() + samples / 6).await;
             sending.crash().await;
@@ -103,7 +110,7 @@ async fn only_the_records_of_a_shared_target_are_acknowledged_in_their_order() {
 }
 
 /// Sends 200 records, of which two hang, and waits until `left` are not acknowledged. Returns false if the sender has gone back to
-/// one request at a time, as it does when it lacks CPU or measures the round trip again.
+/// one request at a time, as it does when it lacks CPU.
 async fn passes_a_hanging_request(lane: u64, left: u64) -> bool {
     let (mut world, store) = start().await;
     world.options.endpoint.timeout = LONG;
@@ -113,6 +120,7 @@ async fn passes_a_hanging_request(lane: u64, left: u64) -> bool {
     });
     let outbox = world.open().await;
     outbox.accept(&scrape(lane, 0, 0..200)).await.unwrap();
+    age(&outbox);
     let sending = send(&outbox);
     let has_passed = eventually("only the hanging request is left", async || {
         let sent = count(&outbox.figures().sent_items);
@@ -130,32 +138,25 @@ async fn passes_a_hanging_request(lane: u64, left: u64) -> bool {
 }
 
 #[tokio::test]
-async fn a_store_that_fails_often_or_limits_the_rate_gets_one_request_at_a_time() {
-    for status in [503, 429] {
-        let (world, store) = start().await;
-        let mut requests = 0;
-        store.fail_with(status, move |_| {
-            requests += 1;
-            requests % 2 == 1
-        });
-        let outbox = world.open().await;
-        outbox.accept(&scrape(1, 0, 0..60)).await.unwrap();
-        deliver(&outbox).await;
-        assert_eq!((store.stored().len(), store.most_at_a_time()), (120, 1));
-    }
+async fn a_store_that_refuses_every_second_request_with_429_gets_one_at_a_time() {
+    let (world, store) = start().await;
+    let mut requests = 0;
+    store.fail_with(429, move |_| {
+        requests += 1;
+        requests % 2 == 1
+    });
+    let outbox = world.open().await;
+    outbox.accept(&scrape(1, 0, 0..60)).await.unwrap();
+    deliver(&outbox).await;
+    assert_eq!((store.stored().len(), store.most_at_a_time()), (120, 1));
 }
 
 /// Delivers five scrapes of 60 requests, and returns the most requests at a time during the last two.
 async fn most_at_the_end(outbox: &Outbox, store: &Store) -> usize {
-    most_at_the_end_of_backlog(outbox, store, 0).await
-}
-
-/// Does the same with scrapes that have this age.
-async fn most_at_the_end_of_backlog(outbox: &Outbox, store: &Store, age_ms: u64) -> usize {
     for time in 0..5 {
         outbox.accept(&scrape(1, time, 0..120)).await.unwrap();
     }
-    outbox.endpoint_log.set_stamp_lead(age_ms);
+    age(outbox);
     let sending = send(outbox);
     store.has(3 * 240).await;
     store.forget_most_at_a_time();
@@ -167,9 +168,8 @@ async fn most_at_the_end_of_backlog(outbox: &Outbox, store: &Store, age_ms: u64)
 
 #[tokio::test]
 async fn a_few_failures_do_not_end_the_parallel_requests() {
-    // One 429 in 20 requests recurs often enough to show a rate limit, whose size depends on the speed of the machine.
-    // One request at a time keeps up with these scrapes, so after a 429 only an old backlog needs more.
-    for (status, period, age_ms) in [(503, 20, 0), (429, 40, 1_200_000)] {
+    // One 429 in 20 requests recurs often enough to show a rate limit.
+    for (status, period) in [(503, 20), (429, 40)] {
         let (world, store) = start().await;
         // A busy machine cannot begin all requests within a shorter round trip.
         store.delay(|_| 4 * ROUND_TRIP);
@@ -178,7 +178,7 @@ async fn a_few_failures_do_not_end_the_parallel_requests() {
             requests += 1;
             requests % period == 1
         });
-        let most = most_at_the_end_of_backlog(&world.open().await, &store, age_ms).await;
+        let most = most_at_the_end(&world.open().await, &store).await;
         assert!(most >= 8, "{status}: {most}");
     }
 }
@@ -192,6 +192,7 @@ async fn other_requests_pass_the_back_off_of_a_single_failure_but_not_that_of_a_
         store.refuse(move |sample| (sample.metric == "m100").then_some((status, "")));
         let outbox = world.open().await;
         outbox.accept(&scrape(1, 0, 0..200)).await.unwrap();
+        age(&outbox);
         let sending = send(&outbox);
         if passes {
             store.has(396).await;
@@ -219,6 +220,7 @@ async fn an_outage_amid_parallel_requests_is_retried_one_request_at_a_time() {
     });
     let outbox = world.open().await;
     outbox.accept(&scrape(1, 0, 0..300)).await.unwrap();
+    age(&outbox);
     let sending = send(&outbox);
     store.gets(50 + REQUESTS_MAX + 3).await;
     store.forget_most_at_a_time();
@@ -291,6 +293,7 @@ async fn a_stop_in_a_backlog_waits_for_the_requests_that_are_under_way() {
     for time in 0..10 {
         outbox.accept(&scrape(1, time, 0..200)).await.unwrap();
     }
+    age(&outbox);
     let stop = CancellationToken::new();
     stop.cancel();
     outbox.run(stop, || Duration::from_secs(5)).await;

@@ -134,7 +134,7 @@ fn options(folder: &Path, receiver: &Receiver) -> Options {
             sync_interval,
             max_age: None,
         },
-        tenant_patience: LONG,
+        tenant_patience: Duration::ZERO,
         clearance: None,
     }
 }

@@ -188,6 +188,34 @@ async fn a_failing_tenant_stays_in_the_log_while_it_is_in_the_way_of_no_other() 
 }
 
 #[tokio::test]
+async fn a_tenant_whose_requests_are_taken_slowly_is_not_set_aside_although_it_is_in_the_way() {
+    let setup = Setup::new(|options| options.tenant_patience = LONG).await;
+    let is_limited = |sample: &super::store::Sample| sample.tenant == "a" && sample.time > 0;
+    setup
+        .store
+        .refuse(move |sample| is_limited(sample).then_some((429, "")));
+    let sending = setup.send();
+    setup.scrape_tenant(0..1).await;
+    setup.store.has(12).await;
+    setup.scrape_tenant(1..2).await;
+    setup.store.gets(10).await;
+    let mut time = 0;
+    while setup.outbox.accept(&[large_record(time)]).await.is_ok() {
+        time += 1;
+    }
+    // The reader names the tenant in the same check in which it would set it aside.
+    eventually("the tenant is in the way", async || {
+        setup.outbox.sender.endpoint_status().first_tenant()
+    })
+    .await;
+    setup.store.gets(setup.store.requests() + 10).await;
+    assert_eq!(setup.outbox.sender.set_aside().items(), 0);
+    setup.store.refuse(|_| None);
+    setup.has_aside(0).await;
+    sending.stop().await;
+}
+
+#[tokio::test]
 async fn nothing_is_set_aside_while_all_tenants_fail() {
     let setup = Setup::new(|_| ()).await;
     let sending = setup.send();

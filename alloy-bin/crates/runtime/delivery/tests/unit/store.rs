@@ -196,7 +196,9 @@ impl Handler for Shared {
             .await
             .map_err(|_| HangUp)?
             .to_bytes();
-        if let Some((status, text, written)) = self.0.lock().unwrap().written {
+        let written = self.0.lock().unwrap().written;
+        if let Some((status, text, written)) = written {
+            self.0.lock().unwrap().requests += 1;
             let mut response = answer(status, text);
             let name = "x-prometheus-remote-write-samples-written";
             response.headers_mut().insert(name, written.into());

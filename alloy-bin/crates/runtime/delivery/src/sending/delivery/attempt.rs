@@ -157,7 +157,6 @@ impl Delivery {
         let metrics = self.endpoint_log.metrics();
         let _under_way = lane.invariants.begin(batch, self);
         let began = Instant::now();
-        let begun = lane.limit.begin();
         let post = self.client.post(
             request.body.clone(),
             request.newer.as_ref(),
@@ -168,19 +167,19 @@ impl Delivery {
         match &outcome {
             Posted::Taken { .. } => {
                 lock(&self.client.extra).note_taken(began.elapsed());
-                let share = self.share(batch.iter().map(|pending| &pending.piece));
-                lane.limit.note_taken(&begun, share);
+                // A small request says little about the time for a full one.
+                if self.share(batch.iter().map(|pending| &pending.piece)) >= 0.5 {
+                    lock(&lane.requests.limit).note_taken(Instant::now(), began);
+                }
             }
             Posted::Later {
-                obstacle: Obstacle::TooManyRequests,
-                after,
+                obstacle: Obstacle::TooManyRequests | Obstacle::TimedOut | Obstacle::GatewayTimeout,
                 ..
-            } => lane.limit.note_too_many(&begun, *after),
-            Posted::Never {
+            }
+            | Posted::Never {
                 reason: Rejection::TooManyRequests,
                 ..
-            } => lane.limit.note_too_many(&begun, None),
-            Posted::Later { .. } => lane.limit.note_failed(),
+            } => lock(&lane.requests.limit).note_overload(),
             _ => {}
         }
         metrics.request_seconds.observe(began.elapsed());

@@ -34,10 +34,10 @@ impl Reader {
         self.is_watching = log.is_adopted || !in_the_way.is_empty();
         if in_the_way
             .iter()
-            .any(|(tenant, _)| delivery.fails_alone(tenant))
+            .any(|(tenant, _)| delivery.is_stuck(tenant))
         {
             // Any other failing tenant would be in the way next.
-            let failing = self.tenants.keys().filter(|one| delivery.fails_alone(one));
+            let failing = self.tenants.keys().filter(|one| delivery.is_stuck(one));
             let ends = failing.map(|tenant| (tenant.clone(), next)).collect();
             delivery.set_aside_before.send_replace(ends);
         }
