@@ -168,8 +168,8 @@ async fn most_at_the_end(outbox: &Outbox, store: &Store) -> usize {
 
 #[tokio::test]
 async fn a_few_failures_do_not_end_the_parallel_requests() {
-    // One 429 in 20 requests recurs often enough to show a rate limit.
-    for (status, period) in [(503, 20), (429, 40)] {
+    // With one 429 in 40 requests, the limit rises too slowly for this short run. `random_stores.rs` tests such rates.
+    for (status, period) in [(503, 20), (429, 100)] {
         let (world, store) = start().await;
         // A busy machine cannot begin all requests within a shorter round trip.
         store.delay(|_| 4 * ROUND_TRIP);
