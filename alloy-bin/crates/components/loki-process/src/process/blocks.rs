@@ -200,7 +200,12 @@ fn stage(name: &str, body: &mut Body<'_>) -> Result<Stage, String> {
             let expression: String = body.required("expression");
             let source = text(body, "source");
             let labels = body.optional("labels_from_groups", false);
-            Stage::Regex(Regex::new(&expression, some(source), labels)?)
+            let regex = Regex::new(&expression, some(source), labels)?;
+            if !regex.extracts() {
+                let why = "the stage has no effect without a named group: write (?P<name>...)";
+                body.warn_at("expression", why);
+            }
+            Stage::Regex(regex)
         }
         "stage.replace" => {
             let expression: String = body.required("expression");
@@ -231,6 +236,12 @@ fn stage(name: &str, body: &mut Body<'_>) -> Result<Stage, String> {
         }
         "stage.structured_metadata" => {
             let (values, regex) = (body.optional("values", BTreeMap::new()), regex(body));
+            if values.is_empty() && regex.is_none() {
+                body.warn_at(
+                    "values",
+                    "the stage has no effect without values or a regex",
+                );
+            }
             Stage::StructuredMetadata(Mapping::metadata(values)?.with_regex(regex))
         }
         "stage.structured_metadata_drop" => Stage::MetadataDrop(names(body)?),

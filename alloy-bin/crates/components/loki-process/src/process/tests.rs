@@ -21,6 +21,24 @@ fn arguments(inside: &str) -> Result<Arguments, String> {
 }
 
 #[test]
+fn a_stage_that_can_have_no_effect_gets_a_warning() {
+    for (stage, is_idle) in [
+        ("stage.regex { expression = `(a)` }", true),
+        ("stage.regex { expression = `(?P<a>a)` }", false),
+        ("stage.structured_metadata { }", true),
+        ("stage.structured_metadata { regex = `a` }", false),
+    ] {
+        let mut sources = Sources::default();
+        let id = sources.add("main.alloy", format!("a {{\nforward_to = []\n{stage}\n}}"));
+        let (file, _) = parse(&sources, id);
+        let block = file.statements[0].as_block().expect("a block");
+        let said =
+            alloy_config::check_block::<Arguments>(block, &Scope::default()).render(&sources);
+        assert_eq!(said.contains("has no effect"), is_idle, "{said}");
+    }
+}
+
+#[test]
 fn what_is_wrong_with_a_stage_is_said() {
     for (inside, expected) in [
         (
@@ -469,6 +487,10 @@ fn stages_change_lines_as_alloys_pages_say() {
         "red x",
         "",
     );
+    for (expression, expected) in [(r"key=\S+", "a * b *"), (r"key=(\S+)", "a key=* b key=*")] {
+        let replace = format!("stage.replace {{\nexpression = `{expression}`\nreplace = \"*\"\n}}");
+        check(&replace, "a key=1 b key=2", plain, expected, "");
+    }
     check(
         "stage.luhn { }",
         "card 4242424242424242, id 4242424242424241",

@@ -38,6 +38,11 @@ impl Regex {
         })
     }
 
+    /// Returns true if the expression has a named group, without which the stage does nothing.
+    pub(crate) fn extracts(&self) -> bool {
+        groups::names(&self.regex).next().is_some()
+    }
+
     /// Returns true if the expression matches.
     pub(super) fn apply<'p>(&'p self, line: &mut Line<'p>, sets: &mut LabelSets) -> bool {
         let Some(input) = input(line, self.source.as_deref()) else {

@@ -1,4 +1,5 @@
-//! `stage.replace`: replaces each group of a regular expression with the result of a template.
+//! `stage.replace`: replaces each group of a regular expression with the result of a template. Without a group, it
+//! replaces the whole match.
 
 use bytes::Bytes;
 
@@ -63,8 +64,9 @@ impl Replace {
         // The captured texts with their replacements. If a text was captured several times, the
         // last one counts.
         let mut captured: Vec<(&str, String)> = Vec::new();
+        let first_group = usize::from(self.regex.captures_len() > 1);
         for groups in found {
-            for group in groups.iter().skip(1).flatten() {
+            for group in groups.iter().skip(first_group).flatten() {
                 let fields = Values {
                     extracted: &line.extracted,
                     value: Some(group.as_str()),
