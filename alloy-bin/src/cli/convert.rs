@@ -311,5 +311,5 @@ fn report(diagnostics: &Diagnostics, sources: &Sources) -> String {
         }
         report.push('\n');
     }
-    crate::config::without_password(&report)
+    crate::config::with_shown_urls(&report).into_owned()
 }

@@ -187,7 +187,8 @@ impl Report {
                 hint: diagnostic.hint.clone(),
             }
         };
-        let messages = checkup.diagnostics.iter().map(message);
+        let shown = checkup.diagnostics.shown(&checkup.sources);
+        let messages = shown.iter().map(message);
         let differences = super::differences::find(&checkup.sources, Extent::All);
         Report {
             path,

@@ -103,6 +103,8 @@ fn decode<T: Decode>(text: &str) -> Result<T, String> {
     let Some(Statement::Block(block)) = file.statements.first() else {
         panic!("no block: {text}")
     };
+    // Messages show only the names that a source declares.
+    sources.add("names.alloy", r#"r "a" { } secret "a" { } mixed "a" { }"#);
     let mut scope = Scope::default();
     scope.set("r", Capsule::new(Arc::new(Receiver(7))).into());
     scope.set("secret", Value::Secret(Secret::new("hunter2")));

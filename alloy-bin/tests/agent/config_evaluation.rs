@@ -37,13 +37,10 @@ fn result(text: &str) -> String {
             let hint = diagnostics
                 .iter()
                 .find_map(|diagnostic| diagnostic.hint.clone());
-            let rendered = diagnostics.render(&sources);
-            let first = rendered
-                .lines()
-                .next()
-                .unwrap_or_default()
-                .trim_start_matches("Error: t:1:");
-            hint.map_or(first.to_owned(), |hint| format!("{first} ({hint})"))
+            let first = diagnostics.iter().min_by_key(|found| found.span);
+            let first = first.expect("an error");
+            let first = format!("{}: {}", sources.location(first.span).column, first.message);
+            hint.map_or(first.clone(), |hint| format!("{first} ({hint})"))
         }
     }
 }

@@ -314,7 +314,7 @@ fn a_support_bundle_has_what_is_needed_and_no_secret() {
         ("alloy-runtime-flags.txt", "storage.path=/"),
         (
             "alloy-environment.txt",
-            "HTTP_PROXY=http://me:(secret)@127.0.0.1:1",
+            "HTTP_PROXY=http://(secret)@127.0.0.1:1",
         ),
         ("alloy-logs.txt", "the agent is running"),
         ("alloy-logs.txt", "is not a URL"),

@@ -14,6 +14,8 @@ use alloy_bin::testing::process::{Flags, Process, free_addresses};
 use alloy_bin::testing::server::{Body, Handler, HangUp, Server, answer};
 use alloy_bin::testing::wait::{PATIENCE, until};
 
+mod ordinary_ways;
+
 const MARK: &str = "hushhush";
 /// Passwords in URLs that are no secrets by their type. `SERVER` is the address of a server that redirects all requests.
 const URLS: &str = r#"
@@ -65,15 +67,23 @@ static PEM: LazyLock<[String; 2]> = LazyLock::new(|| {
     [made.cert.pem(), made.signing_key.serialize_pem()]
 });
 
-/// Returns the paths of the arguments whose type contains a secret.
-fn secret_paths<'a>(body: &'a AskedBody, above: &[&'a str], paths: &mut BTreeSet<Vec<&'a str>>) {
+/// A choice of attributes by their names and types.
+type Wanted = fn(&str, &str) -> bool;
+
+/// Returns the paths of the wanted attributes.
+fn find_paths<'a>(
+    body: &'a AskedBody,
+    is_wanted: Wanted,
+    above: &[&'a str],
+    paths: &mut BTreeSet<Vec<&'a str>>,
+) {
     for asked in body.asked.iter().filter(|asked| !asked.is_refused) {
         let path = [above, &[asked.name.as_str()]].concat();
         match &asked.what {
-            What::Attribute { type_name, .. } if type_name.contains("secret") => {
+            What::Attribute { type_name, .. } if is_wanted(&asked.name, type_name) => {
                 paths.insert(path);
             }
-            What::Block(inner) => secret_paths(inner, &path, paths),
+            What::Block(inner) => find_paths(inner, is_wanted, &path, paths),
             _ => {}
         }
     }
@@ -134,6 +144,9 @@ fn value(name: &str, type_name: &str) -> String {
         ("url" | "endpoint" | "host" | "api_server" | "server", _) => {
             "\"http://SERVER\"".to_owned()
         }
+        ("metrics_endpoint" | "logs_endpoint" | "traces_endpoint", _) => {
+            "\"http://SERVER\"".to_owned()
+        }
         // Readers of PEM skip the text in front of it.
         ("key_pem", _) => format!("`{MARK}\n{}`", PEM[1]),
         ("cert_pem" | "ca_pem" | "client_ca_pem", "string") => format!("`{}`", PEM[0]),
@@ -154,10 +167,15 @@ fn value(name: &str, type_name: &str) -> String {
 
 /// Returns a block for each secret argument of each component.
 fn blocks(beside: &str) -> Vec<String> {
+    blocks_with(|_, type_name| type_name.contains("secret"), beside)
+}
+
+/// Returns a block for each wanted attribute of each component.
+fn blocks_with(is_wanted: Wanted, beside: &str) -> Vec<String> {
     let mut blocks = Vec::new();
     for registration in registrations() {
         let (body, mut paths) = (registration.arguments(), BTreeSet::new());
-        secret_paths(&body, &[], &mut paths);
+        find_paths(&body, is_wanted, &[], &mut paths);
         for path in paths {
             let (name, label) = (registration.name(), blocks.len());
             let mut body = write_body(&body, &path, beside);
@@ -189,12 +207,10 @@ fn get(address: SocketAddr, path: &str) -> Vec<u8> {
 
 fn assert_hidden(place: &str, text: &[u8]) {
     let text = String::from_utf8_lossy(text);
-    let line = text.lines().find(|line| line.contains(MARK));
-    assert!(
-        line.is_none(),
-        "{place} shows a secret: {:.2000}",
-        line.unwrap_or_default()
-    );
+    if let Some(at) = text.find(MARK) {
+        let before = &text[text.floor_char_boundary(at.saturating_sub(300))..at];
+        panic!("{place} shows a secret: {before}{MARK}");
+    }
 }
 
 /// Records the heads of requests, and redirects them if it has another server.
@@ -285,6 +301,33 @@ impl Agent {
         let answer = get(self.address, "/-/reload");
         assert_hidden("the answer to a reload", &answer);
         String::from_utf8_lossy(&answer).into_owned()
+    }
+
+    /// Loads `always` with the blocks, except those that are refused. Returns the errors of these.
+    fn load_most(&self, blocks: &[String], always: &str, server: SocketAddr) -> Vec<String> {
+        let (mut running, mut refused) = (blocks.to_vec(), Vec::new());
+        loop {
+            let answer = self.load(&(running.concat() + always), server);
+            if answer.contains("config reloaded") {
+                return refused;
+            }
+            let text = std::fs::read_to_string(&self.config).expect("readable");
+            let line = answer.lines().find_map(|line| {
+                line.strip_prefix("Error: ")?
+                    .split(':')
+                    .nth(1)?
+                    .parse()
+                    .ok()
+            });
+            let headers = text
+                .lines()
+                .take(line.expect("a place"))
+                .filter(|line| line.ends_with("\" {") && !line.starts_with(' '));
+            let (header, before) = (headers.last().expect("a block"), running.len());
+            running.retain(|block| !block.starts_with(header));
+            assert!(running.len() < before, "{answer}");
+            refused.push(answer);
+        }
     }
 
     /// Searches the API, the log, the support bundle, and all pages that links lead to. Returns the number of pages.
@@ -407,32 +450,14 @@ async fn a_running_agent_shows_no_secret_and_sends_none_to_another_origin() {
     let mut refused = Vec::new();
     // The time for a page grows with the number of components.
     for part in all.chunks(70) {
-        let mut running = part.to_vec();
         // A few arguments are valid only with others that this test does not write. Their errors are searched instead.
-        while let Some(error) = Some(agent.load(&(running.concat() + URLS), first.address()))
-            .filter(|answer| !answer.contains("config reloaded"))
-        {
-            let text = std::fs::read_to_string(&agent.config).expect("readable");
-            let line = error.lines().find_map(|line| {
-                line.strip_prefix("Error: ")?
-                    .split(':')
-                    .nth(1)?
-                    .parse()
-                    .ok()
-            });
-            let headers = text
-                .lines()
-                .take(line.expect("a place"))
-                .filter(|line| line.contains(" \"s") && line.ends_with("\" {"));
-            let header = headers.last().expect("a block");
-            running.retain(|block| !block.starts_with(header));
-            refused.push(error);
-            assert!(refused.len() < all.len() / 10, "{refused:#?}");
-        }
+        let errors = agent.load_most(part, URLS, first.address());
         until("the probe is redirected", [&agent.process], || {
             heads(&other).contains("Blackbox")
         });
-        assert!(agent.search() > running.len());
+        assert!(agent.search() > part.len() - errors.len());
+        refused.extend(errors);
+        assert!(refused.len() < all.len() / 10, "{refused:#?}");
     }
     println!(
         "{} of {} arguments were refused: {refused:#?}",

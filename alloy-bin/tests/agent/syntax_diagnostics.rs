@@ -113,7 +113,7 @@ fn messages_of_all_files_are_sorted_and_their_number_is_bounded() {
     diagnostics.extend(parse(&sources, one).1);
     let text = diagnostics.render(&sources);
     assert!(
-        text.starts_with("Error: 1.alloy:2:9: expected a new line, got c\n"),
+        text.starts_with("Error: 1.alloy:2:9: expected a new line, got *\n"),
         "{text}"
     );
     assert!(text.ends_with("\n... and 61 more\n"), "{text}");
@@ -209,9 +209,9 @@ fn literals_are_checked_to_the_letter() {
         "a = \"\\ud800\"",
         &["1:6: escape is not a Unicode code point"],
     );
-    check_messages("a = 0x10", &["1:5: invalid number 0x10"]);
-    check_messages("a = 1_000", &["1:5: invalid number 1_000"]);
-    check_messages("a = 1e", &["1:5: invalid number 1e"]);
+    check_messages("a = 0x10", &["1:5: invalid number ****"]);
+    check_messages("a = 1_000", &["1:5: invalid number *****"]);
+    check_messages("a = 1e", &["1:5: invalid number **"]);
     check_messages("a = 1e999", &["1:5: number is out of range"]);
     check_messages("a = 1.2.3", &["1:8: expected a new line, got a number"]);
     check_messages(
@@ -263,10 +263,10 @@ fn secrets_in_the_text_are_not_shown() {
     check(
         "endpoint {\n\tpassword = \"hunter2\" x\n\tbearer_token = sys.env(\"TOKEN\") + \"hunter2\"\n}\n",
         "\
-Error: main.alloy:2:23: expected a new line, got x
+Error: main.alloy:2:23: expected a new line, got *
 
 1 | endpoint {
-2 |     password = \"*******\" x
+2 |     password = \"*******\" *
   |                          ^
 3 |     bearer_token = sys.env(\"TOKEN\") + \"*******\"
 ",

@@ -7,6 +7,7 @@ use super::asked::{Asked, AskedBody, What};
 use super::eval::evaluate;
 use super::from_value::{ConversionError, FromValue, zero};
 use super::inside_text::inside_text;
+use super::private::{by_size, is_private, without_private, without_quotations};
 use super::scope::Scope;
 use super::secret::Secret;
 use super::shown::{Argument, Content};
@@ -153,6 +154,8 @@ pub struct Body<'a> {
     diagnostics: Diagnostics,
     /// The arguments that were read, in human-readable form.
     arguments: Vec<Argument>,
+    /// The values that come from a file or a response, with the positions of their expressions.
+    private: Vec<(Span, Value)>,
     /// Attributes whose values are not known yet.
     unknown: Vec<String>,
     /// True if one of the unknown values may have any type. Errors that the struct's own checks
@@ -183,6 +186,7 @@ impl<'a> Body<'a> {
             known_blocks: Vec::new(),
             diagnostics: Diagnostics::default(),
             arguments: Vec::new(),
+            private: Vec::new(),
             unknown: Vec::new(),
             is_doubtful: false,
             survey: None,
@@ -356,6 +360,20 @@ impl<'a> Body<'a> {
         attributes(self.statements, name).next().is_some()
     }
 
+    /// Returns true if the value of an attribute comes from a file or a response, so that it must not be shown.
+    pub fn is_private(&self, name: &str) -> bool {
+        attributes(self.statements, name).any(|found| is_private(&found.value, self.scope))
+    }
+
+    /// Shows only the size of an attribute that was read, because it may contain a credential.
+    pub fn show_by_size(&mut self, name: &str) {
+        for argument in self.arguments.iter_mut().filter(|one| one.name == name) {
+            if let Content::Value(value) = &mut argument.content {
+                *value = by_size(value);
+            }
+        }
+    }
+
     /// Returns true if the attribute is set, but its reader got the default, because the value is invalid or not known yet.
     #[doc(hidden)]
     pub fn is_unread(&self, name: &str) -> bool {
@@ -494,12 +512,17 @@ impl<'a> Body<'a> {
     /// Returns the value of an attribute if it is set and fits.
     fn attribute<T: FromValue>(&mut self, name: &str) -> Option<T> {
         let (expression, value) = self.evaluate_attribute(name)?;
+        if !T::IS_SECRET && !T::IS_TARGET && is_private(expression, self.scope) {
+            self.private.push((expression.span, value.clone()));
+        }
         match T::from_value(&value) {
             Ok(converted) => {
                 let shown = if T::IS_SECRET {
                     Value::Secret(Secret::default())
-                } else {
+                } else if T::IS_TARGET {
                     value
+                } else {
+                    without_private(expression, &value, self.scope)
                 };
                 self.show_attribute(name, shown);
                 Some(converted)
@@ -616,6 +639,7 @@ impl<'a> Body<'a> {
 
     /// Reports all attributes and blocks that the struct did not ask for.
     fn finish(mut self) -> Diagnostics {
+        self.hide_private_values();
         if self.is_skipped {
             return self.diagnostics;
         }
@@ -648,6 +672,21 @@ impl<'a> Body<'a> {
                 .push(Diagnostic::error(span, message).with_hint(hint));
         }
         self.diagnostics
+    }
+
+    /// Removes private values from the messages about their attributes and about the block.
+    fn hide_private_values(&mut self) {
+        if self.private.is_empty() {
+            return;
+        }
+        for mut found in std::mem::take(&mut self.diagnostics) {
+            for (span, value) in &self.private {
+                if found.span == self.header || (span.start..span.end).contains(&found.span.start) {
+                    found.message = without_quotations(&found.message, value);
+                }
+            }
+            self.diagnostics.push(found);
+        }
     }
 }
 

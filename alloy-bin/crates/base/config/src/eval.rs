@@ -1,6 +1,7 @@
 //! Evaluates expressions in a scope. Errors carry the span of the part that caused them.
 
 use super::operators::{binary, unary};
+use super::private::{is_private, without_quotations};
 use super::scope::Scope;
 use super::stdlib::{ENTRY_BYTES, MADE_BYTES_MAX, TOO_LARGE};
 use super::suggest::did_you_mean;
@@ -137,8 +138,13 @@ impl Evaluation<'_> {
         let result = (function.call)(&values).map_err(|error| {
             let argument = error.argument.and_then(|index| arguments.get(index));
             let span = argument.map_or(span, |argument| argument.span);
-            Diagnostic::error(span, format!("{}: {}", function.name, error.message))
-                .with_hint(error.hint)
+            let mut message = error.message;
+            for (argument, value) in arguments.iter().zip(&values) {
+                if is_private(argument, self.scope) {
+                    message = without_quotations(&message, value);
+                }
+            }
+            Diagnostic::error(span, format!("{}: {message}", function.name)).with_hint(error.hint)
         })?;
         self.account(result, span)
     }

@@ -22,6 +22,9 @@ pub trait FromValue: Sized {
     /// True if the source of the value must not be shown.
     const IS_SECRET: bool = false;
 
+    /// True for targets, whose labels are shown even if they come from a file or a response.
+    const IS_TARGET: bool = false;
+
     /// Converts a value, or returns an error that names the expected type.
     fn from_value(value: &Value) -> Result<Self, ConversionError>;
 
@@ -282,6 +285,7 @@ impl FromValue for ByteSize {
 
 impl<T: FromValue> FromValue for Option<T> {
     const IS_SECRET: bool = T::IS_SECRET;
+    const IS_TARGET: bool = T::IS_TARGET;
 
     fn from_value(value: &Value) -> Result<Self, ConversionError> {
         match value {
@@ -297,6 +301,7 @@ impl<T: FromValue> FromValue for Option<T> {
 
 impl<T: FromValue> FromValue for Vec<T> {
     const IS_SECRET: bool = T::IS_SECRET;
+    const IS_TARGET: bool = T::IS_TARGET;
 
     fn from_value(value: &Value) -> Result<Self, ConversionError> {
         let Value::Array(elements) = value else {

@@ -60,6 +60,11 @@ const COMPONENTS: &[(&str, &str)] = &[
     ),
 ];
 
+/// Returns true if the names of some components begin with this word.
+pub(crate) fn is_namespace(word: &str) -> bool {
+    COMPONENTS.iter().any(|(namespace, _)| *namespace == word)
+}
+
 /// The programs that export the same metrics as the components `prometheus.exporter.NAME`.
 const EXPORTERS: &[(&str, &str)] = &[
     ("apache", "apache_exporter"),

@@ -19,7 +19,8 @@
 //! | `asked.rs`       | the arguments that the decoding of a block asks for, to check the docs |
 //! | `foreign.rs`     | decodes JSON as if it were part of a configuration                   |
 //! | `shown.rs`       | human-readable arguments and exports, without secrets                |
-//! | `passwords.rs` | hides the passwords of URLs in any text |
+//! | `private.rs`     | values from files and responses, of which only the size is shown     |
+//! | `urls.rs`        | checks URLs, and displays them and labels without credentials        |
 //! | `from_value.rs`  | converts a value for a field: the implicit conversions of an assignment |
 //! | `text.rs`        | decodes the text of small files, with or without a byte-order mark   |
 //! | `yaml.rs`        | reads YAML                                                           |
@@ -78,9 +79,13 @@ pub use eval::evaluate;
 
 mod operators;
 
-mod passwords;
+mod private;
+pub use private::without_quotations;
+
+mod urls;
+pub use urls::{ShownUrl, check_url, shown_label, with_shown_urls};
+
 mod references;
-pub use passwords::{hide_passwords, without_password};
 pub use references::{Reference, references};
 
 mod encoding;
@@ -95,7 +100,7 @@ mod foreign;
 pub use foreign::decode_foreign;
 
 mod shown;
-pub use shown::{Argument, Content, shown_exports};
+pub use shown::{Argument, Content, shown_exports, shown_private_exports};
 
 mod asked;
 pub use asked::{Asked, AskedBody, Fallback, What};

@@ -33,6 +33,13 @@ pub fn references(statements: &[Statement]) -> Vec<Reference> {
     found
 }
 
+/// Returns all references in an expression.
+pub(super) fn references_of(expression: &Expr) -> Vec<Reference> {
+    let mut found = Vec::new();
+    in_expression(expression, &mut found);
+    found
+}
+
 fn in_statements(statements: &[Statement], found: &mut Vec<Reference>) {
     for statement in statements {
         match statement {

@@ -4,7 +4,7 @@
 use super::suggest::did_you_mean;
 use super::value::Value;
 use crate::syntax::{Diagnostic, Span};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// The maximum number of parts in a name: a component's name has at most four, and a namespace may
@@ -16,6 +16,8 @@ pub(super) const PARTS_MAX: usize = 8;
 pub struct Scope {
     parent: Option<Arc<Scope>>,
     values: BTreeMap<String, Value>,
+    /// The names whose values come from a file or a response.
+    private: BTreeSet<String>,
     /// The kinds of blocks that are read, but have no effect.
     turned_off: Vec<&'static str>,
     /// The lists and objects that expressions have returned. `None`: each expression is evaluated anew.
@@ -45,6 +47,20 @@ impl Scope {
     pub fn set(&mut self, name: impl Into<String>, value: Value) {
         self.values.insert(name.into(), value);
         self.forget_results();
+    }
+
+    /// Marks the value of a name as private: it comes from a file or a response. Of each value that is computed from it, only
+    /// the size is shown.
+    pub fn mark_private(&mut self, name: impl Into<String>) {
+        self.private.insert(name.into());
+    }
+
+    pub(super) fn has_private(&self) -> bool {
+        self.chain().any(|scope| !scope.private.is_empty())
+    }
+
+    pub(super) fn is_private(&self, name: &str) -> bool {
+        self.chain().any(|scope| scope.private.contains(name))
     }
 
     /// Makes the blocks of this name have no effect, in this scope and in all inside it. Their decoder asks

@@ -2,7 +2,8 @@
 
 use serde_json::{Value as Json, json};
 
-use super::passwords::without_password;
+use super::private::{Size, by_size};
+use super::urls::shown_label;
 use super::value::{Number, Value};
 
 /// The maximum number of list elements in the output. Lists of targets may have tens of thousands.
@@ -38,7 +39,9 @@ impl Argument {
             content,
         } = self;
         match content {
-            Content::Value(value) => json!({ "name": name, "type": "attr", "value": shown(value) }),
+            Content::Value(value) => {
+                json!({ "name": name, "type": "attr", "value": shown(name, value) })
+            }
             Content::Body(arguments) => {
                 let body: Vec<Json> = arguments.iter().map(Argument::to_json).collect();
                 let mut block = json!({ "name": name, "type": "block", "body": body });
@@ -51,18 +54,26 @@ impl Argument {
     }
 }
 
-/// Returns a value as `{"type": "string", "value": "..."}`.
-fn shown(value: &Value) -> Json {
+/// Returns the value of an attribute or a label of this name as `{"type": "string", "value": "..."}`.
+fn shown(name: &str, value: &Value) -> Json {
     let (kind, value) = match value {
+        Value::Number(number) if name.starts_with("__param_") => {
+            ("string", shown_label(name, &number.to_string()).into())
+        }
         Value::Null => ("null", Json::Null),
         Value::Bool(value) => ("bool", (*value).into()),
         Value::Number(Number::Int(number)) => ("number", (*number).into()),
         Value::Number(Number::Uint(number)) => ("number", (*number).into()),
         Value::Number(Number::Float(number)) => ("number", (*number).into()),
-        Value::String(text) => ("string", without_password(text).into()),
+        // A question mark in a regular expression begins no query.
+        Value::String(text) if matches!(name, "regex" | "expression") => {
+            ("string", (**text).into())
+        }
+        Value::String(text) => ("string", shown_label(name, text).into()),
         Value::Secret(_) => ("capsule", "(secret)".into()),
         Value::Array(elements) => {
-            let mut list: Vec<Json> = elements.iter().take(ELEMENTS_MAX).map(shown).collect();
+            let first = elements.iter().take(ELEMENTS_MAX);
+            let mut list: Vec<Json> = first.map(|element| shown(name, element)).collect();
             if let Some(more) = elements
                 .len()
                 .checked_sub(ELEMENTS_MAX)
@@ -73,13 +84,17 @@ fn shown(value: &Value) -> Json {
             ("array", list.into())
         }
         Value::Object(fields) => fields.peek(|fields| {
-            let fields = fields
-                .iter()
-                .map(|(key, value)| json!({ "key": key, "value": shown(value) }));
+            let prefix = if name == "params" { "__param_" } else { "" };
+            let fields = fields.iter().map(|(key, value)| {
+                json!({ "key": key, "value": shown(&format!("{prefix}{key}"), value) })
+            });
             ("object", fields.collect::<Vec<_>>().into())
         }),
         Value::Function(_) => ("function", "function".into()),
-        Value::Capsule(capsule) => ("capsule", format!("{capsule:?}").into()),
+        Value::Capsule(capsule) => match capsule.downcast::<Size>() {
+            Some(size) => ("capsule", format!("({} bytes)", size.0).into()),
+            None => ("capsule", format!("{capsule:?}").into()),
+        },
         Value::Unknown(kind) => ("unknown", (*kind).into()),
     };
     json!({ "type": kind, "value": value })
@@ -90,8 +105,17 @@ pub fn shown_exports(exports: &Value) -> Vec<Json> {
     let Value::Object(fields) = exports else {
         return Vec::new();
     };
-    let shown_field = |(name, value): (&str, &Value)| json!({ "name": name, "type": "attr", "value": shown(value) });
+    let shown_field = |(name, value): (&str, &Value)| json!({ "name": name, "type": "attr", "value": shown(name, value) });
     fields.iter().map(shown_field).collect()
+}
+
+/// Returns the exports of a component that reads a file or a response: their sizes, and the keys of a map.
+pub fn shown_private_exports(exports: &Value) -> Vec<Json> {
+    let each_field = |value: &Value, show: &dyn Fn(&Value) -> Value| match value {
+        Value::Object(fields) => Value::object(fields.iter().map(|(key, one)| (key, show(one)))),
+        other => by_size(other),
+    };
+    shown_exports(&each_field(exports, &|export| each_field(export, &by_size)))
 }
 
 #[cfg(test)]
@@ -141,7 +165,7 @@ mod tests {
             .map(Argument::to_json)
             .collect();
         let expected = json!([
-            { "name": "url", "type": "attr", "value": { "type": "string", "value": "https://me:(secret)@host/path@x" } },
+            { "name": "url", "type": "attr", "value": { "type": "string", "value": "https://(secret)@host/path@x" } },
             { "name": "password", "type": "attr", "value": { "type": "capsule", "value": "(secret)" } },
             { "name": "list", "type": "attr", "value": { "type": "array", "value": [
                 { "type": "number", "value": 1 }, { "type": "number", "value": 2 } ] } },
@@ -154,7 +178,7 @@ mod tests {
     #[test]
     fn long_lists_are_cut() {
         let list = Value::array((0..1002).map(|number| Value::from(Number::Int(number))));
-        let shown = shown(&list);
+        let shown = shown("list", &list);
         assert_eq!(shown["value"].as_array().map(Vec::len), Some(1001));
         assert_eq!(shown["value"][1000]["value"], "(2 more)");
     }

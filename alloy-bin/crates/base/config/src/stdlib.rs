@@ -107,6 +107,14 @@ pub fn stdlib(hostname: &str) -> Scope {
     scope
 }
 
+/// Returns true if this word is a function or a namespace of the outermost scope.
+pub(crate) fn is_in_stdlib(word: &str) -> bool {
+    let has_word = |(name, _, alias): &(&str, Call, Option<&str>)| {
+        name.split('.').next() == Some(word) || *alias == Some(word)
+    };
+    word == "constants" || FUNCTIONS.iter().any(has_word)
+}
+
 /// Returns the name of the processor architecture as configurations know it.
 fn architecture() -> &'static str {
     match std::env::consts::ARCH {

@@ -49,7 +49,7 @@ impl Rules {
             if drops || !changes.is_empty() {
                 steps.push(Step {
                     number: index + 1,
-                    rule: rule.to_string(),
+                    rule: rule.shown(),
                     changes,
                     drops,
                 });

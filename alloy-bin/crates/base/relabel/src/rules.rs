@@ -12,7 +12,9 @@ use regex::Regex;
 
 use super::label_set::LabelSet;
 use super::pattern::{ANYTHING, Pattern};
-use alloy_config::{Body, Capsule, CapsuleType, ConversionError, Decode, FromValue, Value};
+use alloy_config::{
+    Body, Capsule, CapsuleType, ConversionError, Decode, FromValue, Value, shown_label,
+};
 
 /// Rules in the order in which they are applied. Cheap to clone.
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -88,6 +90,8 @@ pub(super) struct Rule {
     target: Replacement,
     replacement: Replacement,
     names: Names,
+    /// The attributes of which pages show only the size.
+    hidden: Vec<&'static str>,
 }
 
 /// The names of labels that a rule may set.
@@ -190,6 +194,7 @@ impl Rule {
             replacement: template(&replacement),
             pattern,
             names,
+            hidden: hidden_attributes(body, &target, &replacement),
         };
         // The other checks would speak of the default action.
         if body.is_unread("action") {
@@ -326,6 +331,17 @@ impl Rule {
 /// Writes the rule as in a configuration, without arguments that have their default.
 impl fmt::Display for Rule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.write(f, &[])
+    }
+}
+
+impl Rule {
+    /// Returns the rule as pages show it, without the texts that may be credentials.
+    pub(super) fn shown(&self) -> String {
+        fmt::from_fn(|f| self.write(f, &self.hidden)).to_string()
+    }
+
+    fn write(&self, f: &mut fmt::Formatter<'_>, hidden: &[&str]) -> fmt::Result {
         write!(f, "action = {:?}", self.action.name())?;
         if !self.source_labels.is_empty() {
             write!(f, ", source_labels = {:?}", self.source_labels)?;
@@ -337,13 +353,31 @@ impl fmt::Display for Rule {
             ("replacement", self.replacement.text(), REPLACEMENT),
         ];
         for (name, text, _) in texts.iter().filter(|(_, text, default)| text != default) {
-            write!(f, ", {name} = {text:?}")?;
+            if hidden.contains(name) {
+                write!(f, ", {name} = ({} bytes)", text.len())?;
+            } else {
+                write!(f, ", {name} = {text:?}")?;
+            }
         }
         if self.modulus != 0 {
             write!(f, ", modulus = {}", self.modulus)?;
         }
         Ok(())
     }
+}
+
+/// Returns the attributes that come from a file or a response, and a replacement that its label would not show.
+fn hidden_attributes(body: &mut Body<'_>, target: &str, replacement: &str) -> Vec<&'static str> {
+    let mut hidden = vec!["separator", "regex", "target_label", "replacement"];
+    hidden.retain(|name| body.is_private(name));
+    let mut parts = replacement.split('$');
+    let has_only_groups = parts.next() == Some("")
+        && parts.all(|group| group.trim_matches(['{', '}']).parse::<u8>().is_ok());
+    if !has_only_groups && shown_label(target, replacement) != replacement {
+        body.show_by_size("replacement");
+        hidden.push("replacement");
+    }
+    hidden
 }
 
 /// Returns the last eight bytes of the MD5, like Prometheus.

@@ -34,6 +34,7 @@ use self::fetch::fetch;
 use self::increase::Increase;
 use self::job::{Job, Jobs};
 use alloy_component::{Component, Condition, Context, ExportType, Fanout, Fault, Health, MadeOf};
+use alloy_config::ShownUrl;
 use alloy_formats::telemetry::{
     Collect, Page, Profile, ProfileBatch, ProfileContent, metrics, write_metrics,
 };
@@ -315,7 +316,7 @@ async fn follow(
         match result {
             Ok(profile) => {
                 if failing.clear() {
-                    tracing::info!(component_id = &*id, url = %job.url, "the profile can be fetched again");
+                    tracing::info!(component_id = &*id, url = %ShownUrl(&job.url), "the profile can be fetched again");
                 }
                 if let Some(profile) = profile {
                     forward(&shared, job, profile).await;
@@ -323,7 +324,10 @@ async fn follow(
             }
             Err(error) => {
                 shared.failures.fetch_add(1, Relaxed);
-                failing.raise(&NOT_FETCHED, format_args!("{}: {error:#}", job.url));
+                failing.raise(
+                    &NOT_FETCHED,
+                    format_args!("{}: {error:#}", ShownUrl(&job.url)),
+                );
             }
         }
     }

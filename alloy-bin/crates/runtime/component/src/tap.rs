@@ -7,7 +7,9 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use async_trait::async_trait;
 
-use crate::{ConsumeError, Consumer, Fanout, Item, MetricsReceiver, TEXT_MAX, Watcher};
+use crate::{
+    ConsumeError, Consumer, Fanout, Item, MetricsReceiver, TEXT_MAX, Watcher, watcher::shown_labels,
+};
 use alloy_formats::telemetry::{LogBatch, OtlpBatch, ProfileBatch, SampleBatch, Signal};
 use alloy_system::{Account, Flow};
 
@@ -148,7 +150,7 @@ impl Shown for SampleBatch {
                 let item = Item::new(
                     "sample",
                     Some(sample.timestamp_ms),
-                    sample.labels.to_string(),
+                    shown_labels(sample.labels.iter()),
                     text,
                 );
                 watcher.relabeled(item, sample.labels.iter())
@@ -167,7 +169,12 @@ impl Shown for ProfileBatch {
             watcher.offer(|| {
                 let labels = profile.labels.as_ref();
                 let text = format!("{} bytes", profile.bytes());
-                let item = Item::new("profile", Some(profile.taken_ms), labels.to_string(), text);
+                let item = Item::new(
+                    "profile",
+                    Some(profile.taken_ms),
+                    shown_labels(labels.iter()),
+                    text,
+                );
                 watcher.relabeled(item, labels.iter())
             });
         }

@@ -33,6 +33,8 @@ pub(crate) fn fields_like(target: &Target, other: Option<&Object>) -> Object {
 }
 
 impl FromValue for Target {
+    const IS_TARGET: bool = true;
+
     fn from_value(value: &Value) -> Result<Self, ConversionError> {
         if let Value::Object(fields) = value
             && let Some(texts) = fields.texts()
@@ -116,6 +118,8 @@ impl From<Target> for SharedTarget {
 }
 
 impl FromValue for SharedTarget {
+    const IS_TARGET: bool = true;
+
     fn from_value(value: &Value) -> Result<Self, ConversionError> {
         match value {
             Value::Object(fields) if is_target(fields) => Ok(SharedTarget(fields.clone())),

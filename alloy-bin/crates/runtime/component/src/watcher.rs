@@ -9,6 +9,7 @@ use serde::Serialize;
 use tokio::sync::mpsc;
 
 use crate::tap::Shown;
+use alloy_config::shown_label;
 use alloy_formats::telemetry::{Labels, LogEntry};
 use alloy_relabel::{LabelSet, Rules};
 
@@ -58,8 +59,12 @@ impl Item {
     #[doc(hidden)]
     pub fn of_line(labels: &Labels, entry: &LogEntry) -> Self {
         let labels = match &entry.metadata {
-            Some(metadata) => format!("{} {}", labels.as_ref(), metadata.as_ref()),
-            None => labels.as_ref().to_string(),
+            Some(metadata) => format!(
+                "{} {}",
+                shown_labels(labels.as_ref().iter()),
+                metadata.as_ref()
+            ),
+            None => shown_labels(labels.as_ref().iter()),
         };
         let line = String::from_utf8_lossy(&entry.line).into_owned();
         Item::new("line", Some(entry.timestamp_ns / 1_000_000), labels, line)
@@ -98,10 +103,18 @@ impl Item {
             };
         }
         Item {
-            after: Some(cut(Labels::new(labels.into_pairs()).as_ref().to_string())),
+            after: Some(cut(shown_labels(
+                Labels::new(labels.into_pairs()).as_ref().iter(),
+            ))),
             ..self
         }
     }
+}
+
+/// Formats labels as a selector, without the credentials of URLs and parameters.
+pub(crate) fn shown_labels<'l>(pairs: impl Iterator<Item = (&'l str, &'l str)>) -> String {
+    let shown = pairs.map(|(name, value)| (name, shown_label(name, value)));
+    Labels::new(shown).as_ref().to_string()
 }
 
 fn cut(mut text: String) -> String {

@@ -11,7 +11,7 @@ use hyper::body::Incoming;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 
-use alloy_config::Body;
+use alloy_config::{Body, ShownUrl, with_shown_urls};
 use alloy_http::{HttpClient, HttpClientOptions, parse_url, read};
 
 /// The default for the maximum size of an answer that is not a log. A container has a few KiB in a list.
@@ -61,7 +61,10 @@ impl Access {
             Some(("tcp", address)) => parse_url(&format!("http://{address}")).map(Place::Url),
             Some(("http" | "https", _)) => parse_url(host).map(Place::Url),
             Some(("npipe", _)) => Err("named pipes exist on Windows only".to_owned()),
-            _ => Err(format!("{host:?} is not the address of an engine")),
+            _ => Err(format!(
+                "\"{}\" is not the address of an engine",
+                ShownUrl(host)
+            )),
         };
         let place = place.map_err(|reason| format!("{reason}; examples: {EXAMPLES}"))?;
         let http = if host.starts_with("http") {
@@ -70,7 +73,7 @@ impl Access {
             HttpClientOptions::default()
         };
         Ok(Access {
-            host: host.to_owned(),
+            host: ShownUrl(host).to_string(),
             place,
             http,
         })
@@ -102,7 +105,7 @@ impl Access {
         }
     }
 
-    /// Returns the address as it was given.
+    /// Returns the address as messages show it.
     pub fn host(&self) -> &str {
         &self.host
     }
@@ -220,9 +223,8 @@ impl Engine {
         let body = read(response, ERROR_BYTES_MAX).await.unwrap_or_default();
         let Refusal { message } = serde_json::from_slice(&body).unwrap_or_default();
         let text = || {
-            String::from_utf8_lossy(&body[..body.len().min(200)])
-                .trim()
-                .to_owned()
+            let text = String::from_utf8_lossy(&body[..body.len().min(200)]);
+            with_shown_urls(text.trim()).into_owned()
         };
         Err(Problem::Status {
             code,

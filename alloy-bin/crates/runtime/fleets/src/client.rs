@@ -12,7 +12,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::reply::Reply;
 use alloy_component::internal::long_work;
-use alloy_config::Body;
+use alloy_config::{Body, ShownUrl};
 use alloy_formats::{Compression, unpack};
 use alloy_http::{HttpClient, HttpClientOptions, checked_url, parse_url, read};
 use alloy_system::internal::BoxFuture;
@@ -158,7 +158,8 @@ impl Client {
             let pause = server.resume_at().duration_since(Instant::now());
             ensure!(
                 pause <= self.timeout,
-                "{base} has asked for a pause (status 429 or 503), which is not over"
+                "{} has asked for a pause (status 429 or 503), which is not over",
+                ShownUrl(base)
             );
             if !pause.is_zero() {
                 tokio::time::sleep(pause).await;

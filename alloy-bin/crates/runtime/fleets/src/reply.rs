@@ -9,6 +9,7 @@ use serde_json::Value as Json;
 use serde_json::value::RawValue;
 
 use alloy_component::internal::long_work;
+use alloy_config::with_shown_urls;
 
 /// The length up to which the server's reason for an error is shown.
 const REASON_CHARS_MAX: usize = 300;
@@ -88,9 +89,10 @@ impl Reply {
         let reason = message.unwrap_or(whole.trim()).chars();
         let reason: String = reason.take(REASON_CHARS_MAX).collect();
         anyhow!(
-            "{} answered with status {}: {reason}",
+            "{} answered with status {}: {}",
             self.url,
-            self.status
+            self.status,
+            with_shown_urls(&reason)
         )
     }
 

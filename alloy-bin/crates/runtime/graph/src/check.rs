@@ -39,6 +39,7 @@ impl Checkup {
     pub(super) fn tell_warnings(&self) {
         if let Some(first) = self
             .diagnostics
+            .shown(&self.sources)
             .iter()
             .find(|found| found.severity == Severity::Warning)
         {

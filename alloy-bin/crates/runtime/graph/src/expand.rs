@@ -276,7 +276,10 @@ impl<'a> Expansion<'a> {
             self.diagnostics.extend(found);
             placeholder()
         });
-        Some(self.push(frame, id, needs, (formula, value, role)))
+        let node = self.push(frame, id, needs, (formula, value, role));
+        // Other components export only targets and capsules, whatever their arguments are.
+        self.nodes[node].is_private = registration.exports_data;
+        Some(node)
     }
 
     /// Returns the nodes that statements refer to. Unknown names are reported.
@@ -316,7 +319,8 @@ impl<'a> Expansion<'a> {
         let candidates: Vec<String> = ids
             .flat_map(|id| [id.clone(), format!("{id}.{field}")])
             .collect();
-        let hint = did_you_mean(&whole, candidates.iter().map(String::as_str));
+        let hint = did_you_mean(&whole, candidates.iter().map(String::as_str))
+            .or_else(|| (path.len() == 1).then(|| "a text needs double quotes".to_owned()));
         self.diagnostics
             .push(Diagnostic::error(span, message).with_hint(hint));
     }
@@ -325,7 +329,7 @@ impl<'a> Expansion<'a> {
     pub(super) fn scope(&self, frame: &Frame<'_>, needs: &Needs) -> Scope {
         let mut scope = Scope::inside(frame.definitions.base.clone());
         for (name, node) in &needs.nodes {
-            scope.set(name.clone(), self.nodes[*node].seen());
+            self.nodes[*node].add_to(&mut scope, name);
         }
         for name in &needs.missing {
             scope.set(name.clone(), Value::ANYTHING);
@@ -360,6 +364,10 @@ impl<'a> Expansion<'a> {
         let node = Node {
             id: id.into(),
             base,
+            is_private: needs
+                .nodes
+                .iter()
+                .any(|(_, need)| self.nodes[*need].is_private),
             needs: needs.nodes,
             formula,
             value,

@@ -10,7 +10,7 @@ use std::{fs, thread};
 
 use anyhow::{Context, bail, ensure};
 
-use alloy_config::{Body, Decode, Secret, refused};
+use alloy_config::{Body, Decode, Secret, check_url, refused, with_shown_urls};
 use alloy_system::storage;
 
 use super::load::{self, Texts};
@@ -67,6 +67,12 @@ impl Decode for GitModule {
         let repository: String = body.required("repository");
         if repository.starts_with('-') {
             body.error_at("repository", "repository must be a URL or a path");
+        } else if ["http://", "https://"]
+            .iter()
+            .any(|scheme| repository.starts_with(scheme))
+            && let Err(reason) = check_url(&repository)
+        {
+            body.error_at("repository", reason);
         }
         let path = PathBuf::from(body.required::<String>("path"));
         let is_inside = |part| matches!(part, Component::Normal(_) | Component::CurDir);
@@ -291,9 +297,7 @@ impl GitModule {
             .args(arguments);
         let (status, output, said) =
             run(command).with_context(|| format!("git {}", arguments[0]))?;
-        let said = said
-            .trim()
-            .replace(&self.repository, &without_user(&self.repository));
+        let said = with_shown_urls(said.trim());
         let end = said.floor_char_boundary(SHOWN_BYTES_MAX);
         ensure!(
             status.success(),
@@ -397,22 +401,16 @@ fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
 }
 
-/// Returns the URL without the user and the password, which messages must not contain.
-fn without_user(url: &str) -> String {
+/// Returns the scheme, the host and the port of a URL.
+fn origin(url: &str) -> String {
     let Some((scheme, rest)) = url.split_once("://") else {
         return url.to_owned();
     };
-    let end = rest.find('/').unwrap_or(rest.len());
-    let host = rest[..end].rfind('@').map_or(0, |at| at + 1);
-    format!("{scheme}://{}", &rest[host..])
-}
-
-/// Returns the scheme, the host and the port of a URL.
-fn origin(url: &str) -> String {
-    let url = without_user(url);
-    let host = url.find("://").map_or(0, |at| at + 3);
-    let end = url[host..].find('/').map_or(url.len(), |at| host + at);
-    url[..end].to_owned()
+    let authority = rest.split('/').next().unwrap_or_default();
+    format!(
+        "{scheme}://{}",
+        authority.rsplit('@').next().unwrap_or_default()
+    )
 }
 
 #[cfg(test)]
@@ -420,28 +418,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn passwords_in_urls_stay_out_of_messages() {
-        let check = |url: &str, shown: &str, host: &str| {
-            assert_eq!(
-                (without_user(url).as_str(), origin(url).as_str()),
-                (shown, host)
-            );
-        };
-        check(
-            "https://me:x@git.example:8443/a.git",
-            "https://git.example:8443/a.git",
-            "https://git.example:8443",
+    fn an_origin_has_no_user_and_no_path() {
+        assert_eq!(
+            origin("https://me:x@git.example:8443/a.git"),
+            "https://git.example:8443"
         );
-        check(
-            "https://token@git.example/a@b",
-            "https://git.example/a@b",
-            "https://git.example",
+        assert_eq!(
+            origin("https://token@git.example/a@b"),
+            "https://git.example"
         );
-        check(
-            "git@git.example:a.git",
-            "git@git.example:a.git",
-            "git@git.example:a.git",
-        );
+        assert_eq!(origin("git@git.example:a.git"), "git@git.example:a.git");
         assert_eq!(quoted("it's"), r"'it'\''s'");
     }
 }

@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 
 use alloy_config::syntax::ast::Block;
 use alloy_config::syntax::{Diagnostic, Diagnostics};
-use alloy_config::{Scope, decode_block};
+use alloy_config::{Scope, ShownUrl, decode_block};
 
 use super::check::Original;
 use super::git::GitModule;
@@ -261,7 +261,7 @@ impl Fetcher {
     async fn fetch(&self) -> anyhow::Result<Texts> {
         match &self.source {
             Source::Http(request, client) => Ok(vec![(
-                request.url.clone(),
+                ShownUrl(&request.url).to_string(),
                 request.fetch(client).await?.into(),
             )]),
             Source::Git(module, folder) => {

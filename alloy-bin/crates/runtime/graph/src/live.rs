@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use alloy_config::syntax::ast::Block;
 use alloy_config::syntax::{Diagnostic, Diagnostics};
-use alloy_config::{Argument, Scope, Value};
+use alloy_config::{Argument, Scope, Value, shown_exports, shown_private_exports};
 use alloy_formats::telemetry::{Page, write_metrics};
 
 use alloy_component::Changes;
@@ -137,6 +137,15 @@ impl Live {
     pub(super) fn arguments(&self) -> Vec<Argument> {
         let given = self.given();
         (self.registration.shown)(&given.block, &given.scope)
+    }
+
+    /// Returns the exports of the component in human-readable form.
+    pub(super) fn exports(&self) -> Vec<serde_json::Value> {
+        let exports = self.context.exports.value();
+        match self.registration.exports_data {
+            true => shown_private_exports(&exports),
+            false => shown_exports(&exports),
+        }
     }
 
     fn running(&self) -> Option<Arc<dyn Running>> {

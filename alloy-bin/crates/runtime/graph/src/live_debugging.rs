@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use alloy_component::{Item, SharedTarget, Watcher, has_receiver};
-use alloy_config::{FromValue, Value};
+use alloy_config::{FromValue, Value, shown_label};
 use alloy_relabel::Rules;
 
 use super::live::Live;
@@ -77,7 +77,7 @@ fn item(target: &SharedTarget, rules: Option<&Rules>) -> Item {
             .map(|(name, value)| (name.as_str(), value.as_str()))
     };
     let labels: Vec<String> = pairs()
-        .map(|(name, value)| format!("{name}={value:?}"))
+        .map(|(name, value)| format!("{name}={:?}", shown_label(name, value)))
         .collect();
     let item = Item::new(
         "target",

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::git::GitModule;
-use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
+use alloy_config::{Body, ConversionError, Decode, FromValue, ShownUrl, Value};
 use alloy_http::PolledUrl;
 
 /// An `argument` block.
@@ -46,6 +46,7 @@ pub(super) struct Foreach {
     pub(super) collection: Value,
     pub(super) variable: String,
     id: String,
+    /// True if elements that are texts get hashes as their names.
     hash_string_id: bool,
     pub(super) enable_metrics: bool,
 }
@@ -71,11 +72,14 @@ impl Decode for Foreach {
         if body.raw_block("template").is_none() {
             body.error("missing required block \"template\"");
         }
+        let id = body.optional("id", String::new());
+        // The texts of a file or a response may be credentials, unless the configuration says that they are names.
+        let is_private = body.is_private("collection") && id.is_empty();
         Foreach {
             collection,
             variable,
-            id: body.optional("id", String::new()),
-            hash_string_id: body.optional("hash_string_id", false),
+            id,
+            hash_string_id: body.optional("hash_string_id", is_private),
             enable_metrics: body.optional("enable_metrics", false),
         }
     }
@@ -85,22 +89,27 @@ impl Foreach {
     /// Returns the elements with the names of their modules. A name stays the same as long as its
     /// element does. Elements with the same name are numbered.
     pub(super) fn items(&self) -> Vec<(String, Value)> {
-        // Names are shown everywhere, so they must not contain a password.
-        self.items_named(|text| alloy_config::hide_passwords(text) == text)
+        // Names are shown everywhere, so they must not contain a credential.
+        self.items_named(&|text| !self.hash_string_id && ShownUrl(text).to_string() == text)
     }
 
-    /// Renames the storage folders in `folder` that an earlier version has named after an element with a password.
+    /// Renames the storage folders in `folder` that have the text of an element instead of its hash, or the reverse.
     pub(super) fn rename_folders(&self, folder: &Path) -> std::io::Result<()> {
-        for ((former, _), (name, _)) in self.items_named(|_| true).into_iter().zip(self.items()) {
-            if former != name && folder.join(&former).exists() && !folder.join(&name).exists() {
-                std::fs::rename(folder.join(former), folder.join(name))?;
+        let items = self.items();
+        let is_in_use = |former: &str| items.iter().any(|(name, _)| name == former);
+        for formers in [self.items_named(&|_| true), self.items_named(&|_| false)] {
+            for ((former, _), (name, _)) in formers.iter().zip(&items) {
+                let (from, to) = (folder.join(former), folder.join(name));
+                if former != name && from.exists() && !to.exists() && !is_in_use(former) {
+                    std::fs::rename(from, to)?;
+                }
             }
         }
         Ok(())
     }
 
     /// Returns the elements with their names. `may_show` tells whether a text may be part of a name.
-    fn items_named(&self, may_show: fn(&str) -> bool) -> Vec<(String, Value)> {
+    fn items_named(&self, may_show: &dyn Fn(&str) -> bool) -> Vec<(String, Value)> {
         let Value::Array(elements) = &self.collection else {
             return Vec::new();
         };
@@ -115,7 +124,7 @@ impl Foreach {
         items
     }
 
-    fn name(&self, element: &Value, may_show: fn(&str) -> bool) -> String {
+    fn name(&self, element: &Value, may_show: &dyn Fn(&str) -> bool) -> String {
         /// The maximum length of a name: a longer one cannot be the name of a folder.
         const NAME_BYTES_MAX: usize = 64;
         let named = match element {
@@ -125,7 +134,7 @@ impl Foreach {
         let hashed =
             |text: &str| format!("{:016x}", twox_hash::XxHash64::oneshot(0, text.as_bytes()));
         match named {
-            Value::String(text) if !self.hash_string_id && may_show(text) => {
+            Value::String(text) if may_show(text) => {
                 let safe: String = text
                     .chars()
                     .map(|c| if c.is_ascii_alphanumeric() { c } else { '_' })
@@ -227,8 +236,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_folder_with_a_password_in_its_name_is_renamed_with_its_content() {
-        let collection = Value::array(["plain", "http://a:secret@b/"].map(Value::from));
+    fn a_folder_with_a_credential_in_its_name_is_renamed_with_its_content() {
+        let collection =
+            Value::array(["plain", "http://a:secret@b/", "http://b/?a=secret"].map(Value::from));
         let (variable, id) = ("url".to_owned(), String::new());
         let foreach = Foreach {
             collection,
@@ -238,7 +248,11 @@ mod tests {
             enable_metrics: false,
         };
         let folder = tempfile::tempdir().unwrap();
-        for former in ["foreach_plain_1", "foreach_http___a_secret_b__1"] {
+        for former in [
+            "foreach_plain_1",
+            "foreach_http___a_secret_b__1",
+            "foreach_http___b__a_secret_1",
+        ] {
             std::fs::create_dir_all(folder.path().join(former).join("wal")).unwrap();
         }
         foreach.rename_folders(folder.path()).unwrap();

@@ -26,6 +26,8 @@ pub(super) struct Node {
     pub(super) value: Value,
     /// The consequence of a changed value.
     pub(super) role: Role,
+    /// True if other nodes get the content of a file or a response from this one, or a value that is computed from one.
+    pub(super) is_private: bool,
     /// The reason why the last evaluation failed.
     pub(super) trouble: Option<String>,
 }
@@ -55,9 +57,17 @@ impl Node {
     pub(super) fn scope(&self, nodes: &[Node]) -> Scope {
         let mut scope = Scope::inside(self.base.clone());
         for (name, need) in &self.needs {
-            scope.set(name.clone(), nodes[*need].seen());
+            nodes[*need].add_to(&mut scope, name);
         }
         scope
+    }
+
+    /// Gives the node's value a name in a scope.
+    pub(super) fn add_to(&self, scope: &mut Scope, name: &str) {
+        scope.set(name, self.seen());
+        if self.is_private {
+            scope.mark_private(name);
+        }
     }
 }
 

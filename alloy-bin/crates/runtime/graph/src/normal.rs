@@ -25,7 +25,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use alloy_config::hide_passwords;
 use alloy_ownership::internal::Verdict;
 use twox_hash::XxHash3_64;
 
@@ -199,12 +198,11 @@ impl Normal {
                 _ => {}
             }
         }
-        let reason = |all: Vec<String>| hide_passwords(&all.join("; ")).into_owned();
         if !certain.is_empty() {
-            return Some(Verdict::Failed(reason(certain)));
+            return Some(Verdict::Failed(certain.join("; ")));
         }
         if !doubtful.is_empty() {
-            return Some(Verdict::Doubtful(reason(doubtful)));
+            return Some(Verdict::Doubtful(doubtful.join("; ")));
         }
         let windows = self.histories.values().map(History::affected_window);
         let full = TRIAL_MIN.max(windows.max().unwrap_or_default() + WINDOW_MIN);

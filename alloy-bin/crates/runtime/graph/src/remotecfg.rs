@@ -188,7 +188,7 @@ impl RemoteConfiguration {
                 self.metrics.is_loaded.store(result.is_ok(), Relaxed);
                 known.outcome = LoadResult::of(&result);
                 if result.is_ok() {
-                    tracing::info!(url = api.url(), "the configuration of the server is loaded");
+                    tracing::info!(url = %api.url(), "the configuration of the server is loaded");
                     self.save(text).await;
                 }
                 // The next request would report the result only after `poll_frequency`.

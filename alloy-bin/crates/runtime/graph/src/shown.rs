@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use alloy_component::Account;
-use alloy_config::{Argument, Content, Value, shown_exports};
+use alloy_config::{Argument, Content, Value};
 
 use super::live::Live;
 use super::node::{Node, Role};
@@ -110,7 +110,7 @@ impl alloy_server::Components for Graph {
         Some(alloy_server::Details {
             component,
             arguments,
-            exports: shown_exports(&live.context.exports.value()),
+            exports: live.exports(),
         })
     }
 

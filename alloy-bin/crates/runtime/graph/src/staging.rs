@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use alloy_config::hide_passwords;
 use alloy_ownership::internal::{Beginning, Rollout, Stage, Status, Verdict};
 use alloy_system::{Condition, Fault};
 
@@ -157,8 +156,7 @@ impl Staging {
         }
         if let Err(error) = &result {
             // The rest quotes the configuration, which does not belong into metrics and events.
-            let headline = error.lines().next().unwrap_or_default();
-            let reason = hide_passwords(headline).into_owned();
+            let reason = error.lines().next().unwrap_or_default().to_owned();
             // The files have passed their check, so the cause may be a server or a file that is away for a moment.
             self.rollout.handle_verdict(Verdict::Doubtful(reason));
         }

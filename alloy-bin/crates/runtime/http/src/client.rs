@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use alloy_config::{ShownUrl, check_url};
 use alloy_system::internal::BoxFuture;
 use anyhow::{Context, bail};
 use bytes::Bytes;
@@ -342,34 +343,25 @@ pub fn is_redirected(response: &Response<Incoming>) -> bool {
 /// Parses the URL of a server: `http` or `https`, with a host. The error is human-readable and
 /// contains no secret.
 pub fn parse_url(url: &str) -> Result<Uri, String> {
+    check_url(url)?;
+    let shown = || format!("{:?}", ShownUrl(url).to_string());
     let parsed: Option<Uri> = url.parse().ok();
     let Some(uri) = parsed.filter(|uri| matches!(uri.scheme_str(), Some("http" | "https"))) else {
-        let shown = if url.contains('@') {
-            "it"
-        } else {
-            &format!("{url:?}")
+        let advice = match url.contains("://") {
+            true => "is not a URL such as \"https://host:9090/path\"",
+            false => "has no scheme: write \"http://\" or \"https://\" in front of it",
         };
-        if !url.contains("://")
-            && format!("http://{url}")
-                .parse::<Uri>()
-                .is_ok_and(|uri| uri.host().is_some())
-        {
-            return Err(format!(
-                "{shown} has no scheme: write \"http://\" or \"https://\" in front of it"
-            ));
-        }
-        return Err(format!(
-            "{shown} is not a URL such as \"https://host:9090/path\""
-        ));
+        return Err(format!("{} {advice}", shown()));
     };
-    match uri.authority() {
-        Some(authority) if authority.as_str().contains('@') => {
-            Err("a user and password in a URL would be seen in metrics and logs: put them into basic_auth"
-                .to_owned())
-        }
-        Some(authority) if !authority.host().is_empty() => Ok(uri),
-        _ => Err(format!("{url:?} has no host")),
+    if uri
+        .authority()
+        .is_some_and(|all| all.as_str().contains('@'))
+    {
+        return Err(
+            "this URL cannot have a user and a password: put them into basic_auth".to_owned(),
+        );
     }
+    Ok(uri)
 }
 
 /// Reads the body. Fails if it is longer than `bytes_max`.

@@ -22,6 +22,7 @@ use super::repeat::Repeat;
 use super::retry_after::{self, with_next_try};
 use super::transport::Transport;
 use super::watched::Watched;
+use alloy_config::ShownUrl;
 use alloy_system::internal::{note_asked_pause, with_asked_pause};
 
 /// The time before its expiry at which a token is renewed, so that it does not expire in transit.
@@ -240,12 +241,12 @@ impl ClientCredentials {
                 basic(&escape(client_id), &escape(secret))?,
             );
         }
-        let asked = Instant::now();
+        let (asked, shown) = (Instant::now(), ShownUrl(token_url));
         let response = self
             .post(&headers, &form)
             .await
-            .with_context(|| format!("cannot ask {token_url} for a token"))?;
-        Token::of(&read_answer(token_url, response).await?, asked, token_url)
+            .with_context(|| format!("cannot ask {shown} for a token"))?;
+        Token::of(&read_answer(token_url, response).await?, asked, &shown)
     }
 }
 
@@ -293,7 +294,10 @@ pub(super) async fn read_answer(
         serde_json::from_slice(&answer).unwrap_or_else(|_| from_form(&answer));
     if !status.is_success() {
         let error = error_code(&answer);
-        let text = format!("{token_url} answered with status {status} {error}");
+        let text = format!(
+            "{} answered with status {status} {error}",
+            ShownUrl(token_url)
+        );
         let is_lasting = status.is_client_error() && !matches!(status.as_u16(), 408 | 429);
         return Err(if is_lasting {
             BadCredentials(text).into()

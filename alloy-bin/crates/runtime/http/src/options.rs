@@ -11,7 +11,7 @@ use super::aws::AwsOptions;
 use super::client::parse_url;
 use super::credentials::sensitive;
 use super::tls;
-use alloy_config::{Body, ConversionError, Decode, FromValue, Secret, Value};
+use alloy_config::{Body, ConversionError, Decode, FromValue, Secret, Value, check_url};
 
 const NO_CLIENT_SECRET: &str = "OAuth 2 needs a secret: add client_secret or client_secret_file";
 
@@ -445,11 +445,10 @@ impl ProxyOptions {
             from_environment: body.optional("proxy_from_environment", false),
             connect_headers: headers(body, "proxy_connect_header", &[]),
         };
-        if proxy
-            .url
-            .as_ref()
-            .is_some_and(|url| !is_proxy(url.expose()))
-        {
+        let url = proxy.url.as_ref().map(Secret::expose);
+        if let Some(Err(reason)) = url.map(check_url) {
+            body.error_at("proxy_url", reason);
+        } else if url.is_some_and(|url| !is_proxy(url)) {
             // The message does not show the URL, because it may contain a password.
             body.error_at(
                 "proxy_url",

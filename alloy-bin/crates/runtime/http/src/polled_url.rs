@@ -9,7 +9,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 
 use super::{HttpClient, HttpClientOptions, checked_url, parse_url, read};
-use alloy_config::{Body, Decode, Secret, decode_text, positive};
+use alloy_config::{Body, Decode, Secret, ShownUrl, decode_text, positive};
 
 /// The maximum size of a text in bytes.
 const BODY_BYTES_MAX: usize = 8 << 20;
@@ -57,12 +57,13 @@ impl Decode for PolledUrl {
         }
         let poll_frequency = positive(body, "poll_frequency", Duration::from_secs(60));
         let poll_timeout = positive(body, "poll_timeout", Duration::from_secs(10));
-        let body = body.optional("body", String::new());
+        let text = body.optional("body", String::new());
+        body.show_by_size("body");
         PolledUrl {
             url,
             method,
             headers,
-            body,
+            body: text,
             poll_frequency,
             poll_timeout,
             client,
@@ -84,10 +85,10 @@ impl PolledUrl {
     /// Fetches the text.
     pub async fn fetch(&self, client: &HttpClient) -> anyhow::Result<String> {
         match tokio::time::timeout(self.poll_timeout, self.ask(client)).await {
-            Ok(text) => text.with_context(|| format!("cannot get {}", self.url)),
+            Ok(text) => text.with_context(|| format!("cannot get {}", ShownUrl(&self.url))),
             Err(_) => bail!(
                 "{} gives no answer within {:?} (poll_timeout)",
-                self.url,
+                ShownUrl(&self.url),
                 self.poll_timeout
             ),
         }

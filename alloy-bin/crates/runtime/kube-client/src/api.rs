@@ -18,6 +18,7 @@ use super::list_reply::ListReply;
 use super::object::{Object, Selection};
 use super::store::Store;
 use super::watcher::random_part;
+use alloy_config::with_shown_urls;
 use alloy_http::{HttpClient, read};
 
 /// The timeout for the head of a response, for the next bytes of a list, and for [`Api::get`].
@@ -228,9 +229,8 @@ impl Api {
             }
             let status: Status = serde_json::from_slice(&body).unwrap_or_default();
             let text = || {
-                String::from_utf8_lossy(&body[..body.len().min(200)])
-                    .trim()
-                    .to_owned()
+                let text = String::from_utf8_lossy(&body[..body.len().min(200)]);
+                with_shown_urls(text.trim()).into_owned()
             };
             let is_unknown_kind =
                 code == 404 && path.starts_with("/apis/") && status.message.is_empty();

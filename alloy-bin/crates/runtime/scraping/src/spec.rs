@@ -7,7 +7,7 @@ use http::Uri;
 
 use super::target_labels::TargetLabels;
 use alloy_component::Target;
-use alloy_config::hide_passwords;
+use alloy_config::ShownUrl;
 use alloy_http::escape;
 
 /// A target that is ready to be scraped.
@@ -17,7 +17,7 @@ pub struct Spec {
     pub key: u64,
     /// The page's URL. A target whose labels do not give a valid URL is down.
     pub url: Result<Uri, UrlError>,
-    /// The URL as human-readable text, without passwords.
+    /// The URL as human-readable text, without credentials.
     pub name: Arc<str>,
     /// The labels of the target's samples.
     pub labels: TargetLabels,
@@ -52,7 +52,7 @@ impl SpecError {
     pub fn new(target: &Target, reason: String) -> Self {
         let (address, _) = without_credentials(target.get("__address__").unwrap_or_default());
         SpecError {
-            target: address.to_owned(),
+            target: ShownUrl(address).to_string(),
             reason,
         }
     }
@@ -104,11 +104,12 @@ impl Spec {
             "{scheme}://{address}{slash}{}{mark}{query}",
             escape_url_part(path)
         );
-        let shown: Arc<str> = hide_passwords(&name).into();
+        let shown: Arc<str> = ShownUrl(&name).to_string().into();
         let url = check_scheme(scheme)
             .and_then(|()| check_address(address, credentials))
             .and_then(|()| {
-                parse_url(&name, &shown).map_err(|reason| format!("invalid URL {name:?}: {reason}"))
+                parse_url(&name, &shown)
+                    .map_err(|reason| format!("invalid URL {shown:?}: {reason}"))
             });
         let own_labels = target
             .public_labels()
@@ -135,7 +136,7 @@ impl Spec {
     }
 }
 
-/// Parses a URL. Unless it has a password, it shares the memory of the text that is shown.
+/// Parses a URL. Unless a part of it is hidden, it shares the memory of the text that is shown.
 fn parse_url(url: &str, shown: &Arc<str>) -> Result<Uri, http::uri::InvalidUri> {
     if url != &**shown {
         return url.parse();
@@ -192,8 +193,10 @@ fn check_scheme(scheme: &str) -> Result<(), String> {
 
 /// Refuses an address that is not `host:port` or `host`, and gives the reason.
 fn check_address(address: &str, credentials: Credentials) -> Result<(), String> {
-    let invalid =
-        |what: &str, why: &str| Err(format!("invalid {what}__address__ {address:?}: {why}"));
+    let invalid = |what: &str, why: &str| {
+        let shown = ShownUrl(address).to_string();
+        Err(format!("invalid {what}__address__ {shown:?}: {why}"))
+    };
     if credentials == Credentials::Found {
         return invalid(
             "credentials in ",
@@ -262,7 +265,7 @@ mod tests {
         let instance = instance
             .map(|(_, value)| value.to_owned())
             .unwrap_or_default();
-        assert!(!format!("{spec:?}").contains("secret"), "{spec:?}");
+        assert!(!format!("{spec:?}").contains("hush"), "{spec:?}");
         Ok((
             spec.url
                 .map_or_else(|error| error.to_string(), |url| url.to_string()),
@@ -332,17 +335,17 @@ mod tests {
             "h:1/metrics",
         );
         check(
-            "user:secret@h:1",
+            "user:hush@h:1",
             "invalid credentials in __address__ \"h:1\": ",
             "h:1",
         );
         check(
-            "http://user:secret@h:1/x",
+            "http://user:hush@h:1/x",
             "invalid credentials in __address__ \"h:1/x\": ",
             "h:1/x",
         );
         check(
-            "user:secret@",
+            "user:hush@",
             "invalid credentials in __address__ \"\": ",
             "",
         );

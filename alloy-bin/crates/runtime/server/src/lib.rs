@@ -14,7 +14,6 @@
 //! | `cors.rs` | the answers to the CORS requests of browsers |
 //! | `routes.rs` | the routes, among them `/-/reload` and `/metrics` |
 //! | `probes.rs` | `/-/ready` and `/-/healthy`, which wait for no work |
-//! | `passwords.rs` | hides the passwords of URLs in all answers |
 //! | `prefix.rs` | moves the pages below `--server.http.ui-path-prefix` |
 //! | `cluster.rs` | `/api/v0/cluster/...`: members, owners of keys and the reasons |
 //! | `components.rs` | `/api/v0/web/components`: the running components with their health and arguments |
@@ -47,7 +46,6 @@ pub mod internal;
 mod listener;
 mod opening;
 mod other_sites;
-mod passwords;
 mod port;
 mod prefix;
 mod probes;

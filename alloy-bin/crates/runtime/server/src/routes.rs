@@ -119,9 +119,6 @@ pub fn router(state: Arc<State>) -> Router {
         .route("/api/v0/events", get(events::events));
     #[cfg(feature = "ui")]
     let router = router.merge(ui::routes());
-    let router = router.layer(axum::middleware::map_response(
-        super::passwords::without_passwords,
-    ));
     with_support(router.with_state(state.clone()), &state)
 }
 

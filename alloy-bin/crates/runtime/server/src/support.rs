@@ -17,7 +17,7 @@ use tower_service::Service;
 use super::components::Component;
 use super::routes::State;
 use super::zip::Zip;
-use alloy_config::{hide_passwords, without_password};
+use alloy_config::{ShownUrl, with_shown_urls};
 
 /// The folder inside the archive.
 const FOLDER: &str = "alloy-support-bundle";
@@ -124,7 +124,10 @@ async fn bundle(api: Router, state: &State, support: &Support, duration: Duratio
     files.extend(sources.map(|(name, text)| (format!("sources/{name}"), text.into_bytes())));
     let mut add = |name: &str, text: String| files.push((name.to_owned(), text.into_bytes()));
     add("alloy-metadata.yaml", metadata(state, support));
-    add("alloy-runtime-flags.txt", support.flags.join("\n"));
+    add(
+        "alloy-runtime-flags.txt",
+        with_shown_urls(&support.flags.join("\n")).into_owned(),
+    );
     add(
         "alloy-environment.txt",
         environment(|name| std::env::var(name).ok()),
@@ -134,10 +137,7 @@ async fn bundle(api: Router, state: &State, support: &Support, duration: Duratio
     let pack = move || {
         let mut zip = Zip::default();
         for (name, content) in &files {
-            zip.add(
-                &format!("{FOLDER}/{name}"),
-                hide_passwords(&String::from_utf8_lossy(content)).as_bytes(),
-            );
+            zip.add(&format!("{FOLDER}/{name}"), content);
         }
         zip.finish()
     };
@@ -170,11 +170,7 @@ fn metadata(state: &State, support: &Support) -> String {
 fn environment(variable: impl Fn(&str) -> Option<String>) -> String {
     let line = |name: &&str| {
         let value = variable(name)?;
-        let shown = match value.split_once("://") {
-            Some(_) => without_password(&value),
-            None => without_password(&format!("http://{value}")).split_off("http://".len()),
-        };
-        Some(format!("{name}={shown}"))
+        Some(format!("{name}={}", ShownUrl(value)))
     };
     VARIABLES
         .iter()
@@ -197,7 +193,7 @@ mod tests {
         };
         assert_eq!(
             environment(set),
-            "HTTP_PROXY=http://me:(secret)@proxy:1\nhttps_proxy=me:(secret)@proxy:1\nNO_PROXY=a,.b"
+            "HTTP_PROXY=http://(secret)@proxy:1\nhttps_proxy=(secret)@proxy:1\nNO_PROXY=a,.b"
         );
     }
 }

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 
 use super::routes::State;
 use alloy_component::internal::long_work;
+use alloy_config::shown_label;
 use alloy_ownership::{Fact, KeyFacts};
 
 /// The state of a target. The order is that of the page.
@@ -140,7 +141,7 @@ pub(super) fn words_of(search: &str) -> Vec<String> {
 }
 
 /// True if each word is a part of the name or of a label written as `name=value`. A word with quotes, as in a query,
-/// is a whole label: `job="node"`.
+/// is a whole label: `job="node"`. A search finds only what pages show, so that nobody can guess a credential with it.
 pub(super) fn matches<'a>(
     words: &[String],
     name: &str,
@@ -151,7 +152,7 @@ pub(super) fn matches<'a>(
     }
     let name = name.to_lowercase();
     let labels: Vec<String> = labels
-        .map(|(name, value)| format!("{name}={value}").to_lowercase())
+        .map(|(name, value)| format!("{name}={}", shown_label(name, value)).to_lowercase())
         .collect();
     words.iter().all(
         |word| match word.strip_suffix('"').filter(|word| word.contains("=\"")) {

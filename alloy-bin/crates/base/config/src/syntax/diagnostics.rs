@@ -140,8 +140,22 @@ impl Diagnostics {
         });
     }
 
+    /// Returns the messages without words that may be secrets, for output in another form than [`Diagnostics::render`].
+    pub fn shown(&self, sources: &Sources) -> Diagnostics {
+        let mut texts: BTreeMap<SourceId, Hidden<'_>> = BTreeMap::new();
+        let shown = |diagnostic: &Diagnostic| {
+            let source = diagnostic.span.source;
+            let text = texts.entry(source);
+            text.or_insert_with(|| Hidden::new(sources, source))
+                .message(diagnostic)
+        };
+        Diagnostics {
+            list: self.iter().map(shown).collect(),
+        }
+    }
+
     /// Returns the human-readable text of all messages, ordered by position. It ends with a line
-    /// end, unless there are no messages. Comments, and string literals that are not known to
+    /// end, unless there are no messages. Comments, and literals and words that are not known to
     /// be harmless, are shown as stars.
     pub fn render(&self, sources: &Sources) -> String {
         // If there are too many messages, warnings are left out first.
@@ -157,8 +171,8 @@ impl Diagnostics {
             let text = shown
                 .entry(source)
                 .or_insert_with(|| Hidden::new(sources, source));
-            let text = render_one(diagnostic, sources, &text.for_message(diagnostic));
-            texts.push(crate::without_password(&text));
+            let lines = text.for_message(diagnostic);
+            texts.push(render_one(&text.message(diagnostic), sources, &lines));
         }
         if sorted.len() > SHOWN_MAX {
             texts.push(format!("... and {} more\n", sorted.len() - SHOWN_MAX));

@@ -1,14 +1,15 @@
-//! Hides secrets in source texts. Any string literal and any comment may contain one, so messages show only the literals
+//! Hides secrets in source texts. Any literal, comment or unknown word may be one, so messages show only those
 //! that are known to be harmless. Support bundles contain only the structure of the text.
 
 use std::borrow::Cow;
 use std::ops::Range;
 
+use super::bare_words::{bare_words, is_long_number};
 use super::diagnostics::Diagnostic;
 use super::lexer::{Token, TokenKind, lex};
 use super::parser::parse;
 use super::source::{SourceId, Sources};
-use crate::hide_passwords;
+use crate::with_shown_urls;
 
 /// A source text with stars instead of what may be secret. Lines and bytes have the same positions as in the source.
 pub(super) struct Hidden<'s> {
@@ -16,6 +17,8 @@ pub(super) struct Hidden<'s> {
     shown: String,
     /// The literals that are hidden, with their quotes.
     literals: Vec<Range<usize>>,
+    /// The words and signs that are hidden because they may be parts of a secret without quotes.
+    bare: Vec<Range<usize>>,
     has_syntax_errors: bool,
 }
 
@@ -31,12 +34,18 @@ impl<'s> Hidden<'s> {
                 .for_each(|byte| *byte = b'*');
         };
         let (mut literals, mut value_start) = (Vec::new(), None);
+        let mut statement_start = 0;
         for (index, token) in lexed.tokens.iter().enumerate() {
             let range = token.span.start..token.span.end;
             let text = &source[range.clone()];
             match token.kind {
                 TokenKind::Assign => value_start = value_start.or(Some(range.end)),
-                TokenKind::Terminator => value_start = None,
+                TokenKind::Terminator => (value_start, statement_start) = (None, range.end),
+                TokenKind::OpenBrace => statement_start = range.end,
+                TokenKind::Integer | TokenKind::Float if is_long_number(text) => {
+                    hide(range.clone());
+                    literals.push(range);
+                }
                 TokenKind::String | TokenKind::RawString
                     if is_harmless(source, &lexed.tokens, index) => {}
                 TokenKind::String | TokenKind::RawString if is_closed(text) => {
@@ -45,7 +54,8 @@ impl<'s> Hidden<'s> {
                 }
                 // With a quote too many or too few, the other tokens of the value may be parts of the secret.
                 TokenKind::String | TokenKind::RawString => {
-                    let value = &source[value_start.take().unwrap_or(range.start)..range.end];
+                    let start = value_start.take().unwrap_or(statement_start);
+                    let value = &source[start.min(range.start)..range.end];
                     let content = value.trim_start();
                     hide(
                         range.end
@@ -55,15 +65,11 @@ impl<'s> Hidden<'s> {
                                 .len()..range.end,
                     );
                 }
-                // Typographic quotes do not make a literal.
-                TokenKind::Illegal if text.starts_with(['\u{201c}', '\u{201e}', '\u{2018}']) => {
-                    let rest = &source[range.end..];
-                    hide(range.end..range.end + rest.find('\n').unwrap_or(rest.len()));
-                }
-                TokenKind::Illegal if text.chars().nth(1).is_some() => hide(range),
                 _ => {}
             }
         }
+        let bare = bare_words(sources, source, &lexed.tokens);
+        bare.iter().cloned().for_each(&mut hide);
         for comment in &lexed.comments {
             hide((comment.span.start + 2).min(comment.span.end)..comment.span.end);
         }
@@ -72,6 +78,7 @@ impl<'s> Hidden<'s> {
             source,
             shown,
             literals,
+            bare,
             has_syntax_errors: parse(sources, id).1.has_errors(),
         }
     }
@@ -88,7 +95,7 @@ impl<'s> Hidden<'s> {
             let text = &self.source[(*literal).clone()];
             let is_read =
                 literal.start < span.start || literal.start < span.end && message.contains(text);
-            is_read && !self.has_syntax_errors && hide_passwords(text) == text
+            is_read && !self.has_syntax_errors && with_shown_urls(text) == text
         };
         let Some(literal) = literal.filter(is_plain) else {
             return Cow::Borrowed(&self.shown);
@@ -96,6 +103,33 @@ impl<'s> Hidden<'s> {
         let mut shown = self.shown.clone();
         shown.replace_range(literal.clone(), &self.source[literal.clone()]);
         Cow::Owned(shown)
+    }
+
+    /// Returns a message without the hidden words at which it points, and without the credentials of URLs.
+    pub(super) fn message(&self, diagnostic: &Diagnostic) -> Diagnostic {
+        let (mut shown, span) = (diagnostic.clone(), diagnostic.span);
+        let first = self.bare.partition_point(|word| word.end <= span.start);
+        let words = self.bare[first..].iter();
+        for word in words.take_while(|word| word.start < span.end) {
+            let word = &self.source[word.clone()];
+            for text in std::iter::once(&mut shown.message).chain(&mut shown.hint) {
+                hide_last(text, word);
+            }
+        }
+        shown.message = with_shown_urls(&shown.message).into_owned();
+        shown
+    }
+}
+
+/// Replaces the last occurrence of a whole word by stars. Messages end with what they quote.
+fn hide_last(text: &mut String, word: &str) {
+    let is_in_word = |c: char| c.is_alphanumeric() || c == '_';
+    let is_whole = |at: &usize| {
+        !text[..*at].ends_with(is_in_word) && !text[at + word.len()..].starts_with(is_in_word)
+    };
+    let found = text.rmatch_indices(word).map(|(at, _)| at).find(is_whole);
+    if let Some(at) = found.filter(|_| word.contains(is_in_word)) {
+        text.replace_range(at..at + word.len(), &"*".repeat(word.len()));
     }
 }
 
@@ -116,17 +150,21 @@ fn is_harmless(source: &str, tokens: &[Token], index: usize) -> bool {
     let is_key = kind(1) == Some(TokenKind::Assign) && matches!(text(-1), "{" | ",");
     let is_variable = text(-2) == "env" && text(-1) == "(";
     let is_index = kind(-2) == Some(TokenKind::Ident) && text(-3) == "." && text(-1) == "[";
-    let unit = content.trim_start_matches(|c: char| c.is_ascii_digit());
-    let is_amount = (1..=4).contains(&(content.len() - unit.len()))
+    is_label || is_key || is_variable || is_index || is_amount(content)
+}
+
+/// Returns true for a duration or a size.
+pub(super) fn is_amount(text: &str) -> bool {
+    let unit = text.trim_start_matches(|c: char| c.is_ascii_digit());
+    (1..=4).contains(&(text.len() - unit.len()))
         && [
             "ms", "s", "m", "h", "d", "KiB", "MiB", "GiB", "KB", "MB", "GB",
         ]
-        .contains(&unit);
-    is_label || is_key || is_variable || is_index || is_amount
+        .contains(&unit)
 }
 
-/// Returns the text without comments, and with `"..."` instead of string literals, because they may
-/// contain anything. The labels of blocks stay.
+/// Returns the text without comments, and with `"..."` instead of string literals and long numbers, because
+/// they may be anything. The labels of blocks stay.
 fn outline(sources: &Sources, source: SourceId) -> String {
     let text = sources.text(source);
     let lexed = lex(sources, source);
@@ -138,7 +176,12 @@ fn outline(sources: &Sources, source: SourceId) -> String {
     let tokens = lexed.tokens.iter().enumerate();
     // An illegal token may be the rest of a string.
     let hidden = [TokenKind::String, TokenKind::RawString, TokenKind::Illegal];
-    let texts = tokens.filter(|(index, token)| hidden.contains(&token.kind) && !is_label(*index));
+    let texts = tokens.filter(|(index, token)| match token.kind {
+        TokenKind::Integer | TokenKind::Float => {
+            is_long_number(&text[token.span.start..token.span.end])
+        }
+        kind => hidden.contains(&kind) && !is_label(*index),
+    });
     let mut cuts: Vec<_> = texts.map(|(_, token)| (token.span, "\"...\"")).collect();
     cuts.extend(lexed.comments.iter().map(|comment| (comment.span, "")));
     cuts.sort_by_key(|(span, _)| span.start);
@@ -210,8 +253,8 @@ mod tests {
             "a = \"***\" + coalesce(sys.env(\"NAME\"), \"*\")",
         );
         check(
-            "a \"b\" { c = [\"10s\", \"1MiB\", \"1234\", d.e[\"f\"]] }",
-            "a \"b\" { c = [\"10s\", \"1MiB\", \"****\", d.e[\"f\"]] }",
+            "a \"b\" { c = [\"10s\", \"1MiB\", \"1234\", local.e[\"f\"]] }",
+            "a \"b\" { c = [\"10s\", \"1MiB\", \"****\", local.e[\"f\"]] }",
         );
         check(
             "password = \"open\nb = \"c\"",
@@ -221,7 +264,16 @@ mod tests {
         check("password = \"a\"b\"", "password = \"****");
         check("password = \"", "password = \"");
         check("password = \"\"", "password = \"\"");
-        check("url = f(\"http://me:b@h\")", "url = f(\"*************\")");
+        check(
+            "url = format(\"http://me:b@h\")",
+            "url = format(\"*************\")",
+        );
+        check("a = [100, 123456, 30s]", "a = [100, ******, 30s]");
+        check("a = local.b.c\nd = e.f // g", "a = local.b.c\nd = *** //**");
+        check(
+            "b.c \"d\" { var = \"e\" }\nf = [b.c, e.g]",
+            "b.c \"d\" { var = \"*\" }\nf = [b.c, e.g]",
+        );
     }
 
     #[test]
@@ -231,6 +283,22 @@ mod tests {
             "a = \"b\"hush\"\n",
             "a = \u{201c}hush\u{201d}\n",
             "a: \"hush\"\n",
+            "a: hush\n",
+            "a hush\n",
+            "a == hush\n",
+            "a = 4711hush\n",
+            "a = Bearer hush\n",
+            "a = b!hush$hush\n",
+            "a = \"b\" hush\n",
+            "a = \"b\nhush hush\"\n",
+            "a = \"b\nhush+hush\nhush=\nc\"\n",
+            "a = http://me:hush@host\n",
+            "a = {b: hush}\n",
+            "a = { hush }\n",
+            "a = [\nhush\nhush\n]\n",
+            "a = hush.hush\nb = = 1\n",
+            "a =\nhush\nb = = 1\n",
+            "# hush\n",
         ] {
             let mut sources = Sources::default();
             let id = sources.add("test.alloy", text);
@@ -263,6 +331,8 @@ mod tests {
         assert_eq!(shown("a = \"bc\"", 6..7, "wrong"), "a = \"bc\"");
         assert_eq!(shown("a = \"bc\"", 4..8, "wrong"), "a = \"**\"");
         assert_eq!(shown("a = \"b\\c\"", 6..8, "unknown escape"), "a = \"***\"");
-        assert_eq!(shown("a = \"b:c@d\"", 6..7, "wrong"), "a = \"*****\"");
+        assert_eq!(shown("a = \"b://c@d\"", 6..7, "wrong"), "a = \"*******\"");
+        assert_eq!(shown("a = 70000", 4..9, "70000 is too large"), "a = 70000");
+        assert_eq!(shown("a = 70000", 4..9, "wrong"), "a = *****");
     }
 }

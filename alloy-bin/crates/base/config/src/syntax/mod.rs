@@ -5,6 +5,7 @@
 //! | `source.rs`      | the source texts, and positions in them                        |
 //! | `diagnostics.rs` | messages that point at a position, and their output            |
 //! | `hiding.rs`      | hides secrets in the source text that messages show            |
+//! | `bare_words.rs`  | finds the words that may be secrets without their quotes       |
 //! | `ast.rs`         | the tree                                                       |
 //! | `lexer.rs`       | splits a text into tokens and comments                         |
 //! | `literals.rs`    | the values of string and number tokens                         |
@@ -33,6 +34,7 @@ pub use diagnostics::{Diagnostic, Diagnostics, Severity};
 
 pub mod ast;
 
+mod bare_words;
 mod hiding;
 mod lexer;
 mod literals;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use http::{HeaderMap, HeaderName, Uri};
 
 use super::{DebugMetrics, Handler, Storage, sensitive};
-use alloy_config::{Body, ConversionError, Decode, FromValue, Secret, Value};
+use alloy_config::{Body, ConversionError, Decode, FromValue, Secret, ShownUrl, Value, check_url};
 use alloy_delivery::{Policy, RetryLimit, WalSettings, WhenFull};
 use alloy_formats::telemetry::Signal;
 use alloy_http::{HttpClientOptions, TlsOptions, parse_url};
@@ -330,6 +330,9 @@ impl ClientBlock {
         self.proxy_url = body
             .optional("proxy_url", None)
             .filter(|url: &Secret| !url.is_empty());
+        if let Some(Err(reason)) = self.proxy_url.as_ref().map(|url| check_url(url.expose())) {
+            body.error_at("proxy_url", reason);
+        }
         self
     }
 
@@ -468,7 +471,8 @@ pub(crate) fn grpc_urls(endpoint: &str, insecure: bool) -> Result<[Uri; 3], Stri
         Some(("http" | "https", _)) => endpoint.to_owned(),
         Some(_) => {
             return Err(format!(
-                "{endpoint:?} is not an address such as \"host:4317\""
+                "\"{}\" is not an address such as \"host:4317\"",
+                ShownUrl(endpoint)
             ));
         }
         None if insecure => format!("http://{endpoint}"),

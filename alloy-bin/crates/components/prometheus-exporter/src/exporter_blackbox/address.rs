@@ -3,6 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Instant;
 
+use alloy_config::ShownUrl;
 use alloy_http::addresses;
 use anyhow::{Context, bail};
 
@@ -35,7 +36,7 @@ pub(super) async fn choose(
     let found = addresses(host.trim_matches(['[', ']'])).await;
     let seconds = begun.elapsed().as_secs_f64();
     metrics.set(LOOKUP_TIME, seconds);
-    let found = found.with_context(|| format!("cannot look up {host:?}"))?;
+    let found = found.with_context(|| format!("cannot look up \"{}\"", ShownUrl(host)))?;
     let is_preferred = |address: &&SocketAddr| address.is_ipv4() == choice.prefers_ip4;
     let preferred = found.iter().find(is_preferred);
     let Some(address) = preferred.or_else(|| found.last().filter(|_| choice.has_fallback)) else {

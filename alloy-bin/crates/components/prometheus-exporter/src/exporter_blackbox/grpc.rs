@@ -64,10 +64,8 @@ pub(super) async fn probe(
     } else {
         format!("http://{target}")
     };
-    let url = Url::parse(&url).with_context(|| format!("{target:?} is not HOST:PORT"))?;
-    let host = url
-        .host_str()
-        .with_context(|| format!("{target:?} has no host"))?;
+    let url = Url::parse(&url).context("the target is not HOST:PORT")?;
+    let host = url.host_str().context("the target has no host")?;
     let is_secure = grpc.tls == Some(true);
     let port = url.port().unwrap_or(if is_secure { 443 } else { 80 });
     let (ip, seconds) = choose(host, grpc.ip(), metrics).await?;

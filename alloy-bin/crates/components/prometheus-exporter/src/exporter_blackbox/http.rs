@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use alloy_config::ShownUrl;
 use alloy_go_compat::address::host_and_port;
 use alloy_http::{ClientParts, is_same_origin, remove_secret_headers};
 use anyhow::{Context, anyhow, bail, ensure};
@@ -96,11 +97,8 @@ async fn first(target: &str, http: &HttpProbe, hostname: Option<&str>) -> anyhow
     } else {
         format!("http://{target}")
     };
-    let mut url = Url::parse(&url).with_context(|| format!("{target:?} is not a URL"))?;
-    let name = url
-        .host_str()
-        .with_context(|| format!("{target:?} has no host"))?
-        .to_owned();
+    let mut url = Url::parse(&url).context("the target is not a URL")?;
+    let name = url.host_str().context("the target has no host")?.to_owned();
     let mut headers = HeaderMap::new();
     headers.insert(header::USER_AGENT, HeaderValue::from_static(USER_AGENT));
     let mut host = hostname.map(str::to_owned);
@@ -277,7 +275,7 @@ fn location(from: &Url, response: &Response<Incoming>) -> anyhow::Result<Option<
     let location = String::from_utf8_lossy(location.as_bytes());
     let to = from
         .join(&location)
-        .with_context(|| format!("a redirect leads to {location:?}"))?;
+        .with_context(|| format!("a redirect leads to {}", ShownUrl(&location)))?;
     let is_relative = Url::parse(&location).is_err()
         && !location.starts_with("//")
         && to.origin() == from.origin();

@@ -47,7 +47,12 @@ pub(super) fn parse(text: &str) -> Result<Modules, String> {
     }
     // The YAML reader cannot read a field as either text or bytes, so bytes get a field of their own.
     let binary = Regex::new(r"\bsend(\s*:\s*!!binary)").expect("it is valid");
-    let file: Option<File> = alloy_config::from_yaml(&binary.replace_all(text, "send_binary$1"))?;
+    let file = alloy_config::from_yaml(&binary.replace_all(text, "send_binary$1"));
+    let file: Option<File> = file.map_err(|error| {
+        // The modules contain passwords, and a typing error can make a name of one.
+        let (found, expected) = error.split_at(error.rfind(", expected ").unwrap_or(error.len()));
+        alloy_config::without_quotations(found, &text.into()) + expected
+    })?;
     let modules = file.and_then(|file| file.modules).unwrap_or_default();
     modules
         .into_iter()

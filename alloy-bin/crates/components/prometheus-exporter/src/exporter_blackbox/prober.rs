@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use alloy_config::ShownUrl;
 use alloy_http::PageRequest;
 use anyhow::{anyhow, bail};
 use http::{HeaderMap, StatusCode};
@@ -102,7 +103,7 @@ impl Prober {
 
     /// Logs the reason when a target begins to fail, and when it has recovered.
     fn tell(&self, key: &(String, String), outcome: &anyhow::Result<()>) {
-        let (target, module) = key;
+        let (target, module) = (ShownUrl(&key.0), &key.1);
         let mut failing = self.failing.lock().unwrap_or_else(PoisonError::into_inner);
         if failing.len() >= FAILING_MAX {
             failing.clear();
@@ -110,14 +111,14 @@ impl Prober {
         match outcome {
             Ok(()) => {
                 if failing.remove(key) {
-                    tracing::info!(target_address = target, module, "the probe succeeds again");
+                    tracing::info!(target_address = %target, module, "the probe succeeds again");
                 }
             }
             Err(error) if failing.insert(key.clone()) => {
                 let error = format!("{error:#}");
                 tracing::warn!(
                     problem = false,
-                    target_address = target,
+                    target_address = %target,
                     module,
                     error,
                     "a probe fails"
@@ -126,7 +127,7 @@ impl Prober {
             Err(error) => {
                 let error = format!("{error:#}");
                 tracing::debug!(
-                    target_address = target,
+                    target_address = %target,
                     module,
                     error,
                     "a probe still fails"

@@ -22,8 +22,7 @@ pub(super) async fn probe(
     metrics: &mut ProbeMetrics,
 ) -> anyhow::Result<()> {
     metrics.set(FAILED_DUE_TO_REGEX, 0.0);
-    let (host, port) =
-        host_and_port(target).with_context(|| format!("{target:?} is not HOST:PORT"))?;
+    let (host, port) = host_and_port(target).context("the target is not HOST:PORT")?;
     let (ip, _) = choose(host, tcp.ip(), metrics).await?;
     let stream = connection::tcp((ip, port).into(), tcp.source_ip_address).await?;
     let host = hostname.unwrap_or(host);

@@ -13,7 +13,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 use alloy_component::Target;
-use alloy_config::{Body, Decode};
+use alloy_config::{Body, Decode, ShownUrl, with_shown_urls};
 use alloy_http::{AwsOptions, HttpClient, HttpClientOptions, escape, parse_url, read};
 use alloy_scraping::discovery::KeptClient;
 use alloy_scraping::discovery::{Discover, Looked, Outcome};
@@ -203,8 +203,8 @@ impl Api {
         ensure!(
             status.is_success(),
             "{} answered with status {status}: {}",
-            self.url,
-            error_text(&answer)
+            ShownUrl(&self.url),
+            with_shown_urls(&error_text(&answer))
         );
         Ok(answer)
     }

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use http::Request;
 
 use super::job::Job;
+use alloy_config::with_shown_urls;
 use alloy_formats::wire::Fields;
 use alloy_http::HttpClient;
 use alloy_server::{BodyError, read_body};
@@ -41,7 +42,7 @@ pub(super) async fn fetch(
         ensure!(
             status.is_success(),
             "the target answered with status {status}: {}",
-            shown(&body)
+            with_shown_urls(&shown(&body))
         );
         check(&body)?;
         Ok(body)

@@ -7,6 +7,7 @@ use http::Uri;
 
 use super::arguments::Options;
 use alloy_component::Target;
+use alloy_config::ShownUrl;
 use alloy_formats::telemetry::Labels;
 use alloy_scraping::{Common, Spec};
 
@@ -117,7 +118,7 @@ impl Jobs {
             } else {
                 Duration::ZERO
             };
-            jobs.name = address;
+            jobs.name = ShownUrl(address).to_string();
             jobs.all.push(Job {
                 url,
                 labels: Labels::new(target.0),

@@ -36,6 +36,8 @@ impl<'a> FromIterator<&'a SharedTarget> for TargetList {
 }
 
 impl FromValue for TargetList {
+    const IS_TARGET: bool = true;
+
     fn from_value(value: &Value) -> Result<Self, ConversionError> {
         let is_valid = |value: &Value| matches!(value, Value::Object(object) if is_target(object));
         match value {

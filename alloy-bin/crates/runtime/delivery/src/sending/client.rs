@@ -26,6 +26,7 @@ use crate::wal::refused::Store;
 use crate::wal::set_aside::SetAside;
 use crate::{Piece, Rejection};
 use alloy_cluster::timeouts::ANSWER_TIMEOUT;
+use alloy_config::{ShownUrl, with_shown_urls};
 use alloy_formats::telemetry::Work;
 use alloy_http::{Failure, HttpClient, is_redirected};
 
@@ -215,7 +216,7 @@ impl Client {
         }
         let mut work = (!self.endpoint.takes_spans).then(|| Work::begin("deliver"));
         if let Some(work) = &mut work {
-            work.set("url.full", &url);
+            work.set("url.full", ShownUrl(&url));
             work.set("http.request.body.size", request.body().len());
         }
         let connection = capture_connection(&mut request);
@@ -402,11 +403,10 @@ async fn beginning(mut body: Incoming, bytes_max: usize) -> Vec<u8> {
     text
 }
 
-/// The beginning of an answer as human-readable text.
+/// The beginning of an answer as human-readable text. The answer may repeat the URL of its request.
 pub(crate) fn shown(text: &[u8]) -> String {
-    String::from_utf8_lossy(&text[..text.len().min(SHOWN_BYTES)])
-        .trim()
-        .to_owned()
+    let text = String::from_utf8_lossy(&text[..text.len().min(SHOWN_BYTES)]);
+    with_shown_urls(text.trim()).into_owned()
 }
 
 /// Number of items that the endpoint has written, according to its headers. `None`: the headers do

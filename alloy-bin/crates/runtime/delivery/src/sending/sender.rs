@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use alloy_config::ShownUrl;
 use alloy_wal::{Position, Record};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
@@ -99,7 +100,7 @@ impl Sender {
             flushes: watch::Sender::new(0),
             hurry: Notify::new(),
             first_new: AtomicU64::new(0),
-            url: options.endpoint.url.to_string(),
+            url: ShownUrl(&options.endpoint.url).to_string(),
             options,
         }
     }

@@ -97,9 +97,8 @@ impl Line {
         }
     }
 
-    /// Adds a text without the passwords of URLs. Both formats quote it in the same way.
+    /// Adds a text. Both formats quote it in the same way.
     fn add(&mut self, key: &str, value: &str) {
-        let value = &*alloy_config::hide_passwords(value);
         self.key(key);
         let is_plain =
             |c: char| !c.is_control() && !c.is_whitespace() && !matches!(c, '=' | '"' | '\\');

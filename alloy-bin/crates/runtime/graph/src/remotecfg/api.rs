@@ -8,6 +8,7 @@ use anyhow::{Context, bail};
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, StatusCode, header};
 
+use alloy_config::{ShownUrl, with_shown_urls};
 use alloy_formats::proto::map_entry;
 use alloy_formats::protobuf::tag::{delimited, varint};
 use alloy_formats::wire::Fields;
@@ -109,8 +110,8 @@ impl Api {
         }))
     }
 
-    pub(super) fn url(&self) -> &str {
-        &self.url
+    pub(super) fn url(&self) -> ShownUrl<&str> {
+        ShownUrl(&self.url)
     }
 
     /// Tells the server that this agent exists.
@@ -141,7 +142,7 @@ impl Api {
             &status(outcome),
         );
         let answer = self.call("GetConfig", message).await?;
-        read_configuration(&answer).with_context(|| format!("{} sent no valid answer", self.url))
+        read_configuration(&answer).with_context(|| format!("{} sent no valid answer", self.url()))
     }
 
     /// Returns the fields that describe this agent in all messages.
@@ -166,6 +167,7 @@ impl Api {
         let mut request = Request::new(Bytes::from(message));
         *request.method_mut() = Method::POST;
         *request.uri_mut() = parse_url(&url).map_err(anyhow::Error::msg)?;
+        let url = ShownUrl(url);
         let headers = request.headers_mut();
         headers.insert(
             header::CONTENT_TYPE,
@@ -206,7 +208,7 @@ fn reason(answer: &[u8]) -> String {
     if message.is_empty() {
         String::new()
     } else {
-        format!(": {}", shortened(message))
+        format!(": {}", shortened(&with_shown_urls(message)))
     }
 }
 

@@ -264,7 +264,7 @@ logging { level = "loud" }
         "main.alloy:5:1: missing required attribute \"repository\"",
         "main.alloy:5:1: missing required attribute \"path\"",
         "main.alloy:7:1: cannot find the definition of component name \"lib.okay\"",
-        "main.alloy:12:41: identifier \"nothing\" does not exist or is out of scope",
+        "main.alloy:12:41: identifier \"*******\" does not exist or is out of scope",
         "main.alloy:15:1: missing required block \"template\"",
         "main.alloy:16:18: collection: expected array, got number",
         "main.alloy:17:18: var: \"1\" is not a name",
@@ -339,7 +339,7 @@ logging {
     .expect_err("the settings are read first");
     let expected = [
         "4:20: block \"http\" cannot refer to \"test.node.a.value\"",
-        "9:13: block \"logging\" cannot refer to \"nothing\"",
+        "9:13: block \"logging\" cannot refer to \"*******\"",
         "10:14: format: expected one of \"logfmt\", \"json\", got \"loud\"",
     ];
     assert_eq!(

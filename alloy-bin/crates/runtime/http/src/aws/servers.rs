@@ -17,7 +17,7 @@ use super::super::transport::Transport;
 use super::options::{AwsOptions, Role};
 use super::signature::{Keys, sign};
 use super::sources::Variables;
-use alloy_config::{Secret, decode_text};
+use alloy_config::{Secret, ShownUrl, decode_text};
 
 /// The maximum size of an answer. Temporary keys have about 2 kB.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
@@ -78,18 +78,27 @@ impl Temporary {
     }
 }
 
-/// A client for these servers.
-pub(super) struct Servers(Transport);
+/// The clients for these servers.
+pub(super) struct Servers {
+    /// STS is reached through the endpoint's proxy.
+    remote: Transport,
+    /// A proxy would get the token of the pod, and would ask the server of its own machine.
+    direct: Transport,
+}
 
 impl Servers {
     pub(super) fn new(connection: &ConnectionOptions) -> Self {
         // The certificates are those of the endpoint, not of these servers.
-        let proxy = connection.proxy.clone();
-        Servers(Transport::new(&ConnectionOptions {
-            proxy,
+        let mut options = ConnectionOptions {
             http2: true,
             ..ConnectionOptions::default()
-        }))
+        };
+        let direct = Transport::new(&options);
+        options.proxy = connection.proxy.clone();
+        Servers {
+            remote: Transport::new(&options),
+            direct,
+        }
     }
 
     /// Returns the URL of STS. The variables are those of AWS's own tools.
@@ -122,7 +131,7 @@ impl Servers {
         let mut request = post(url, &form)?;
         let body = request.body().clone();
         sign(&mut request, &body, keys, (region, "sts"), Timestamp::now())?;
-        Temporary::from_xml(&self.ask(request).await?)
+        Temporary::from_xml(&ask(&self.remote, request).await?)
     }
 
     /// Exchanges the token in a file for the keys of a role, as pods with a service account do.
@@ -141,7 +150,7 @@ impl Servers {
             ("RoleSessionName", session.unwrap_or(SESSION)),
             ("WebIdentityToken", &token),
         ];
-        Temporary::from_xml(&self.ask(post(url, &form)?).await?)
+        Temporary::from_xml(&ask(&self.remote, post(url, &form)?).await?)
     }
 
     /// Asks the credentials server of a container.
@@ -160,7 +169,7 @@ impl Servers {
                 .headers_mut()
                 .insert(header::AUTHORIZATION, sensitive(&token)?);
         }
-        keys_in_json(&self.ask(request).await?)
+        keys_in_json(&ask(&self.direct, request).await?)
     }
 
     /// Asks instance metadata, version 2, for the keys of the machine's role.
@@ -176,11 +185,11 @@ impl Servers {
         session
             .headers_mut()
             .insert(LIFETIME, HeaderValue::from_static("60"));
-        let token = sensitive(String::from_utf8_lossy(&self.ask(session).await?).trim())?;
+        let token = sensitive(String::from_utf8_lossy(&ask(&self.direct, session).await?).trim())?;
         let get = async |path: &str| {
             let mut request = request(Method::GET, &format!("{url}{path}"), Bytes::new())?;
             request.headers_mut().insert(TOKEN, token.clone());
-            self.ask(request).await
+            ask(&self.direct, request).await
         };
         const ROLES: &str = "/latest/meta-data/iam/security-credentials/";
         let roles = get(ROLES).await?;
@@ -193,25 +202,25 @@ impl Servers {
         let role = role.context("the machine has no role")?;
         keys_in_json(&get(&format!("{ROLES}{role}")).await?)
     }
+}
 
-    /// Sends a request, and returns the body of an answer with success.
-    async fn ask(&self, request: Request<Bytes>) -> anyhow::Result<Bytes> {
-        let (parts, body) = request.into_parts();
-        let url = parts.uri.clone();
-        let make = || Request::from_parts(parts.clone(), Full::new(body.clone()));
-        // Further keys do no harm, so the request may be repeated.
-        let response = self.0.request(Repeat::Harmless, make).await;
-        let response = response.with_context(|| format!("cannot ask {url} for keys"))?;
-        crate::retry_after::note(&response);
-        let status = response.status();
-        let answer = read(response, ANSWER_BYTES_MAX).await?;
-        ensure!(
-            status.is_success(),
-            "{url} answered with status {status} {}",
-            error_code(&answer)
-        );
-        Ok(answer)
-    }
+/// Sends a request, and returns the body of an answer with success.
+async fn ask(transport: &Transport, request: Request<Bytes>) -> anyhow::Result<Bytes> {
+    let (parts, body) = request.into_parts();
+    let url = ShownUrl(&parts.uri);
+    let make = || Request::from_parts(parts.clone(), Full::new(body.clone()));
+    // Further keys do no harm, so the request may be repeated.
+    let response = transport.request(Repeat::Harmless, make).await;
+    let response = response.with_context(|| format!("cannot ask {url} for keys"))?;
+    crate::retry_after::note(&response);
+    let status = response.status();
+    let answer = read(response, ANSWER_BYTES_MAX).await?;
+    ensure!(
+        status.is_success(),
+        "{url} answered with status {status} {}",
+        error_code(&answer)
+    );
+    Ok(answer)
 }
 
 /// Returns the error's code of AWS, which contains no secret. Nothing else of the answer is shown.

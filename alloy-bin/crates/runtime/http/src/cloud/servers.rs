@@ -10,6 +10,7 @@ use crate::client::{HttpClient, escape, parse_url};
 use crate::credentials::sensitive;
 use crate::oauth2::read_answer;
 use crate::options::HttpClientOptions;
+use alloy_config::ShownUrl;
 
 /// The clients for these servers.
 pub(crate) struct Servers {
@@ -86,7 +87,8 @@ async fn ask(
         request.headers_mut().insert(*name, sensitive(value)?);
     }
     let response = client.send(request).await;
-    let response = response.with_context(|| format!("cannot ask {url} for a token"))?;
+    let response =
+        response.with_context(|| format!("cannot ask {} for a token", ShownUrl(&url)))?;
     read_answer(&url, response).await
 }
 

@@ -255,6 +255,33 @@ async fn servers_that_variables_name_give_keys() {
 }
 
 #[tokio::test]
+async fn only_sts_is_asked_through_the_proxy_of_the_endpoint() {
+    let json = r#"{"AccessKeyId": "OWN", "SecretAccessKey": "s"}"#;
+    for (variable, answers) in [
+        ("AWS_CONTAINER_CREDENTIALS_FULL_URI", &[json][..]),
+        (
+            "AWS_EC2_METADATA_SERVICE_ENDPOINT",
+            &["session", "worker", json],
+        ),
+    ] {
+        let (proxy, own) = (Server::start(None).await, Server::start(None).await);
+        let behind_proxy = Server::start(None).await;
+        answers.iter().for_each(|answer| own.json(200, answer));
+        proxy.json(200, &sts("ROLE", LATE));
+        let endpoint = options(&format!("proxy_url = {:?}", proxy.http())).unwrap();
+        let (own_url, sts_url) = (format!("http://{}", own.address), behind_proxy.http());
+        let signer = Signer::with(
+            &decoded("region = \"r\"\nrole_arn = \"x\"").unwrap(),
+            &endpoint.connection,
+            Variables::given(&[(variable, &own_url), ("AWS_ENDPOINT_URL_STS", &sts_url)]),
+        );
+        assert_eq!(scope(&signer).await.unwrap(), "ROLE r aps");
+        assert_eq!((own.seen().len(), proxy.seen().len()), (answers.len(), 1));
+        assert!(proxy.last().body.starts_with("Action=AssumeRole&"));
+    }
+}
+
+#[tokio::test]
 async fn a_refusal_names_the_code_and_no_secret() {
     let server = Server::start(None).await;
     let url = server.http();

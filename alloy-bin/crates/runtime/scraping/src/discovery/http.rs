@@ -11,7 +11,7 @@ use super::groups::{self, BYTES_MAX, Format};
 use super::{KeptClient, Listing, Looked, Outcome};
 use alloy_component::Target;
 use alloy_component::internal::long_work;
-use alloy_config::{Body, Decode};
+use alloy_config::{Body, Decode, ShownUrl};
 use alloy_http::{HttpClient, HttpClientOptions, checked_url, read};
 
 /// The arguments of the block.
@@ -59,7 +59,7 @@ pub async fn look(clients: &KeptClient, arguments: &Arguments) -> Looked {
             arguments.refresh_interval
         )),
     };
-    Looked::from([(arguments.url.to_string(), outcome)])
+    Looked::from([(ShownUrl(&arguments.url).to_string(), outcome)])
 }
 
 /// Starts to ask for the targets repeatedly. `changed` is called after each look with a new result.

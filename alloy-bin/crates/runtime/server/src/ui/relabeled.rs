@@ -7,6 +7,7 @@ use super::super::routes::State;
 use super::super::targets::{matches, words_of};
 use super::page::state_word;
 use alloy_component::internal::{Pairs, long_work};
+use alloy_config::{ShownUrl, shown_label};
 use alloy_ownership::Owned;
 use alloy_relabel::{Explained, LabelSet, Labels, Rules, Step};
 
@@ -112,7 +113,7 @@ fn row(labels: &Labels, Explained { steps, result }: &Explained) -> Markup {
     html! {
         details {
             summary {
-                span .mono { (name) } " "
+                span .mono { (ShownUrl(name)) } " "
                 @match steps.last() {
                     Some(step) if step.drops => (state_word(&format!("dropped by rule {}", step.number), "bad")),
                     _ if result.is_none() => (state_word("dropped: no label is left", "bad")),
@@ -138,7 +139,7 @@ fn effect(
     html! {
         span .mono .faint { (rule) }
         @for (name, before, after) in changes {
-            br; span .mono { (name) ": " del { (format!("{before:?}")) } " \u{2192} " ins { (format!("{after:?}")) } }
+            br; span .mono { (name) ": " del { (format!("{:?}", shown_label(name, before))) } " \u{2192} " ins { (format!("{:?}", shown_label(name, after))) } }
         }
         @if *drops { br; (state_word("drops the target", "bad")) }
     }
@@ -147,7 +148,7 @@ fn effect(
 fn pairs(labels: &Labels) -> String {
     labels
         .iter()
-        .map(|(name, value)| format!("{name}={value:?}"))
+        .map(|(name, value)| format!("{name}={:?}", shown_label(name, value)))
         .collect::<Vec<_>>()
         .join(" ")
 }

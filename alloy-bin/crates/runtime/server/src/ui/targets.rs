@@ -12,6 +12,7 @@ use super::super::problems::page_of;
 use super::super::routes::State;
 use super::super::targets::{Counts, Health, Order, Target, list};
 use super::page::{ago, duration, framed, state_word, tile};
+use alloy_config::shown_label;
 use alloy_http::escape;
 use alloy_ownership::KeyFacts;
 
@@ -112,10 +113,13 @@ fn place(counts: &Counts, samples: u64) -> impl Ord + use<> {
 
 /// Renders the jobs that fail, and then the largest.
 fn jobs(targets: &[Target]) -> Markup {
-    let mut by_job: BTreeMap<&str, Vec<&Target>> = BTreeMap::new();
+    let mut by_job: BTreeMap<_, Vec<&Target>> = BTreeMap::new();
     for target in targets {
         if let Some((_, job)) = target.labels.iter().find(|(name, _)| name == "job") {
-            by_job.entry(job).or_default().push(target);
+            by_job
+                .entry(shown_label("job", job))
+                .or_default()
+                .push(target);
         }
     }
     let mut jobs = Vec::new();
@@ -187,7 +191,7 @@ fn shown(health: Health) -> Markup {
 
 /// Renders labels as `name="value"`.
 pub(super) fn labels_of(labels: &[(String, String)]) -> Markup {
-    html! { @for (name, value) in labels { span { (name) "=" (format!("{value:?}")) } " " } }
+    html! { @for (name, value) in labels { span { (name) "=" (format!("{:?}", shown_label(name, value))) } " " } }
 }
 
 /// Formats a duration: `12 ms`, `1.5 s`.
