@@ -137,6 +137,11 @@ const DIFFERENCES: &[(&str, When, &str)] = &[
         "A name such as `a.b` becomes `a_b`, and a label with an empty value is removed",
     ),
     (
+        "stage.replace",
+        When::Always,
+        "An expression without a group replaces its whole match. In Alloy it changes nothing",
+    ),
+    (
         "stage.timestamp",
         When::Always,
         "Lines without a time, or with equal times, can get other nanoseconds",
