@@ -49,7 +49,11 @@ pub(super) fn parse(text: &str) -> Result<Modules, String> {
     let binary = Regex::new(r"\bsend(\s*:\s*!!binary)").expect("it is valid");
     let file = alloy_config::from_yaml(&binary.replace_all(text, "send_binary$1"));
     let file: Option<File> = file.map_err(|error| {
-        // The modules contain passwords, and a typing error can make a name of one.
+        // The modules contain passwords, and a typing error can make a name of one. The reader quotes names in backticks,
+        // and values before what it has expected.
+        if !error.contains('`') && !error.contains(", expected ") {
+            return error;
+        }
         let (found, expected) = error.split_at(error.rfind(", expected ").unwrap_or(error.len()));
         alloy_config::without_quotations(found, &text.into()) + expected
     })?;

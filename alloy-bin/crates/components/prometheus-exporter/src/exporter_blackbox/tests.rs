@@ -14,9 +14,9 @@ fn mistakes_in_modules_are_reported_with_their_line() {
     };
     let http =
         |line: &str| format!("modules:\n  web:\n    prober: http\n    http:\n      {line}\n");
-    check("modules:\n  web:\n    probr: http\n", &["probr", "line 3"]);
+    check("modules:\n  web:\n    probr: http\n", &["prober", "line 3"]);
     check("modules:\n  web:\n    prober: ftp\n", &["ftp", "line 3"]);
-    check(&http("valid_codes: [200]"), &["valid_codes", "line 5"]);
+    check(&http("valid_codes: [200]"), &["line 5"]);
     check(
         &http("fail_if_body_matches_regexp: ['(']"),
         &["not a regular expression", "line 5"],
@@ -33,6 +33,10 @@ fn mistakes_in_modules_are_reported_with_their_line() {
         &["AB", "line 6"],
     );
     check("modules:\n  d:\n    prober: dns\n", &["query_name"]);
+    for mistake in ["password:hushhush: a", "valid_status_codes: [hushhush]"] {
+        let error = parse(&http(mistake)).err().expect("an error");
+        assert!(!error.contains("hushhush"), "{error}");
+    }
 }
 
 #[test]
