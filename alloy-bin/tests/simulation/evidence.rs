@@ -10,7 +10,7 @@ use crate::promise::history::{Item, Ms, Process, Step};
 use crate::promise::run::Run;
 use crate::promise::schedule::Schedule;
 use crate::servers::RateLimit;
-use crate::store::Sample;
+use crate::store::{Sample, Series};
 use crate::world::Host;
 
 /// The kinds of items. Each has its own history and its own budgets.
@@ -60,7 +60,7 @@ pub(crate) struct Evidence {
     /// The numbers of the pages that the agent might have discarded, and that an endpoint has got.
     arrived_pages: BTreeSet<(Stream, u64)>,
     /// The time and the value of the last sum of each series of deltas.
-    sums: BTreeMap<u64, (i64, u64)>,
+    sums: BTreeMap<Series, (i64, u64)>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -249,7 +249,7 @@ impl Evidence {
         let series = sample.series.number.unwrap();
         let (since_ms, before) = self
             .sums
-            .insert(series, (sample.time_ms, sum))
+            .insert(sample.series.clone(), (sample.time_ms, sum))
             .unwrap_or((0, 0));
         let sources_end = self.sources_end();
         for number in series * SERIES_DELTAS..(series + 1) * SERIES_DELTAS {

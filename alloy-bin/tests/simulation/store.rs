@@ -40,6 +40,8 @@ pub(crate) struct Series {
     release: Option<String>,
     /// The labels `service` and `summed_by` of a sum.
     pub(crate) part: Option<(String, String)>,
+    /// The label `collector_instance_id` of a total of deltas.
+    pub(crate) writer: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -179,6 +181,7 @@ fn decode(body: &[u8]) -> Vec<Sample> {
             target: label("target").map(|text| text.parse().unwrap()),
             release: label("release").map(str::to_owned),
             number: label("number").map(|text| text.parse().unwrap()),
+            writer: label("collector_instance_id").map(str::to_owned),
             part: label("service")
                 .zip(label("summed_by"))
                 .map(|(service, by)| (service.to_owned(), by.to_owned())),

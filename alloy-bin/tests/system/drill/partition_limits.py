@@ -34,8 +34,6 @@ def partition_limits(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
         yield from lines_at_stop(hit, timeline)
         yield from requests_with_backlog(hit, timeline)
         yield from decision_out_of_reach(hit, timeline)
-        yield from delta_on_both_sides(hit, timeline)
-        yield from delta_before_meeting(hit, timeline)
         yield from backlog_overtaken_at_return(hit, timeline)
 
 
@@ -204,36 +202,6 @@ def failed_scrapes_after_start(hit: Hit, timeline: Timeline) -> Iterator[Budget]
             slots = items_in(hit.end - max(first, hit.begin - INTERVAL_S), INTERVAL_S)
             if slots > 0:
                 yield grant(hit.cause(table.LONE_SIDE), Harm.FALSE_DOWN, slots, first)
-
-
-def delta_on_both_sides(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
-    """A delta waits in a stalled member that is cut off when it continues. That member and the owner both write a total for it.
-
-    If the store keeps the lower one, the owner's next total counts its earlier deltas again.
-    """
-    evidence = timeline.evidence
-    for stall in timeline.during(hit.begin, hit.begin, "stalled"):
-        if stall.members != hit.members or stall.end > hit.end:
-            continue
-        for (push, _), (after, _) in itertools.pairwise(evidence.deltas):
-            totals = {
-                sample.value
-                for write in evidence.writes
-                for sample in write.samples
-                if sample.name == "orders_total" and round(sample.at - push.at, 3) == 0
-            }
-            if push.was_repeated and stall.begin <= push.at <= hit.begin and len(totals) > 1:
-                yield grant(hit.cause(table.SPLIT), Harm.DELTA_DOUBLED, 1, after.at, after.at)
-
-
-def delta_before_meeting(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
-    """The network of a member returns while it is stalled. When it continues, it is still alone, and adds up a delta that has waited."""
-    for stall in timeline.during(hit.end, hit.end, "stalled"):
-        for push, _ in timeline.evidence.deltas:
-            has_waited = push.at <= stall.end <= push.acknowledged + FLIGHT_S
-            if stall.members == hit.members and push.member in hit.members and has_waited:
-                cause, at = table.Cause(table.SPLIT, hit.begin, stall.end), push.at
-                yield grant(cause, Harm.DELTA_LOST, 1, at, at, members=hit.members)
 
 
 def backlog_overtaken_at_return(hit: Hit, timeline: Timeline) -> Iterator[Budget]:
