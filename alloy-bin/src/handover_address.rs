@@ -1,4 +1,4 @@
-//! The flag `--cluster.handover-address`: agents without a cluster form one only for their undelivered data.
+//! The flag `--cluster.handover-address`: agents without a cluster form one for their undelivered data, pushes and sums.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::str::FromStr;

@@ -1,7 +1,7 @@
 //! The command `alloy run`: connects all parts of the agent, and defines the order of start and
 //! stop.
 
-use alloy_component::internal::ClusterName;
+use alloy_component::WriterName;
 use alloy_formats::telemetry::write_metrics;
 use alloy_server::sockets::widest_address;
 use std::io;
@@ -173,8 +173,10 @@ async fn serve(mut flags: RunFlags, mut more: MoreFlags) -> anyhow::Result<ExitC
     if !more.balance {
         ownership.stop_balancing();
     }
-    if more.handover.is_none() {
-        ownership.shared::<ClusterName>().set(&cluster_name);
+    if !cluster.enabled && cluster.node_name.as_deref().is_none_or(str::is_empty) {
+        WriterName::set_with_id(&ownership, &flags.storage);
+    } else if more.handover.is_none() && !cluster_name.is_empty() {
+        WriterName::set_in_cluster(&ownership, &cluster_name);
     }
     ownership.set_storage_probe(crate::outbox::logs_have_room);
     if ownership.has_cluster() {

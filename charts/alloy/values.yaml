@@ -57,7 +57,8 @@ alloy:
     # -- Distribute targets and log files among the pods.
     enabled: false
     # -- Deployment without clustering, on a volume that is deleted with the pod: a stopping pod hands its undelivered data to
-    # another one, on the next free port after `alloy.listenPort`. The pods share no work. If not set, they do so, except with
+    # another one, on the next free port after `alloy.listenPort`. The pods also pass pushed series and traces to one owner, and
+    # share the targets of components with `aggregate`. If not set, they do so, except with
     # `controller.hostNetwork`, or if the HTTP server is protected (password, TLS, loopback) and there is no `keysSecret.name`.
     handover: null
     # -- The cluster's name. Members with another name are refused, and so are the pods of other releases.

@@ -171,12 +171,20 @@ const DIFFERENCES: &[(&str, When, &str)] = &[
     (
         "otelcol.connector.spanmetrics",
         When::Always,
-        "`collector.instance.id` survives restarts, and members of a cluster add it by default",
+        "Every series gets `collector.instance.id`, which survives restarts. Set `include_collector_instance_id = false` to \
+         keep your series, if only one agent writes them",
+    ),
+    (
+        "otelcol.connector.servicegraph",
+        When::Always,
+        "Every series gets `collector.instance.id`, requests wait 10 s for their other span, and the members of a cluster \
+         pass spans to the owners of their traces",
     ),
     (
         "otelcol.processor.tail_sampling",
         When::Always,
-        "`upper_threshold_ms` applies to the whole trace, and `composite` follows `policy_order`",
+        "`upper_threshold_ms` applies to the whole trace, and `composite` follows `policy_order`. The members of a cluster \
+         pass spans to the owners of their traces",
     ),
     (
         "otelcol.receiver.filelog",
@@ -264,7 +272,8 @@ pub(super) fn render(differences: &[Diagnostic], sources: &Sources) -> String {
 fn changes_series(name: &str, when: &When) -> bool {
     match name {
         "prometheus.scrape" => matches!(when, When::With("enable_protobuf_negotiation")),
-        "otelcol.connector.spanmetrics"
+        "otelcol.connector.servicegraph"
+        | "otelcol.connector.spanmetrics"
         | "otelcol.exporter.prometheus"
         | "prometheus.exporter.cadvisor"
         | "prometheus.exporter.self"

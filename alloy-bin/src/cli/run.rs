@@ -153,8 +153,8 @@ pub(crate) struct MoreFlags {
     /// and lists an error if it is gone again.
     #[arg(long = "cluster.optional-keys-file", value_name = "FILE")]
     pub(crate) optional_keys_file: Option<PathBuf>,
-    /// Without --cluster.enabled: the agents at this address take over each other's undelivered data, and share no work. Each
-    /// listens on this port, or on --cluster.listen-addr.
+    /// Without --cluster.enabled: the agents at this address take over each other's undelivered data, and share only pushed
+    /// data and the targets of sums. Each listens on this port, or on --cluster.listen-addr.
     #[arg(long = "cluster.handover-address", value_name = "HOST:PORT")]
     pub(crate) handover: Option<HandoverAddress>,
     /// The members of a new cluster take no targets until so many are ready, or no further one has come for

@@ -1,4 +1,4 @@
-//! `--cluster.handover-address`: agents take over each other's undelivered data, and collect and label as they do alone.
+//! `--cluster.handover-address`: agents take over each other's undelivered data, and share only pushes and the targets of sums.
 #![cfg(feature = "otelcol")]
 
 use std::io::{Read as _, Write as _};
@@ -59,6 +59,20 @@ fn post(address: SocketAddr, path: &str, body: &str) {
 
 #[test]
 fn each_agent_scrapes_all_targets_in_spite_of_a_clustering_block() {
+    check_scrapes("clustering {; enabled = true; fallback = true; }", 24);
+}
+
+#[test]
+#[cfg(feature = "sums")]
+fn the_agents_share_the_targets_that_they_add_up_unless_that_is_turned_off() {
+    let sum = "aggregate {; match = \"up\"; without = [\"instance\"]; }";
+    check_scrapes(sum, 12);
+    check_scrapes(&format!("{sum}; clustering {{; enabled = true; }}"), 12);
+    check_scrapes(&format!("{sum}; clustering {{; enabled = false; }}"), 24);
+}
+
+/// Lets two agents scrape 12 targets with these arguments, and checks the number of targets that they have together.
+fn check_scrapes(arguments: &str, expected: u32) {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let targets = runtime
         .block_on(Targets::start(12, 1))
@@ -66,7 +80,7 @@ fn each_agent_scrapes_all_targets_in_spite_of_a_clustering_block() {
     let store = runtime.block_on(Receiver::start()).expect("a free port");
     let text = format!(
         "prometheus.scrape \"all\" {{; targets = {}; forward_to = [prometheus.remote_write.a.receiver]; \
-         scrape_interval = \"2s\"; scrape_timeout = \"2s\"; clustering {{; enabled = true; fallback = true; }}; }}; \
+         scrape_interval = \"1s\"; scrape_timeout = \"1s\"; {arguments}; }}; \
          prometheus.remote_write \"a\" {{; external_labels = {{agent = \"NAME\"}}; endpoint {{; url = {:?}; }}; }}; ",
         targets.to_configuration(),
         store.write_url()
@@ -93,12 +107,19 @@ fn each_agent_scrapes_all_targets_in_spite_of_a_clustering_block() {
             .zip(&before)
             .all(|(now, before)| *now >= before + 4)
     });
-    for agent in &agents {
+    let owned = |agent: &Process| -> u32 {
         let page = agent.get("/metrics").expect("it answers");
-        let owned = page
-            .lines()
-            .find(|line| line.starts_with("prometheus_scrape_targets_gauge{"));
-        assert!(owned.is_some_and(|line| line.ends_with(" 12")), "{owned:?}");
+        let mut lines = page.lines();
+        let line = lines.find(|line| line.starts_with("prometheus_scrape_targets_gauge{"));
+        let (_, count) = line
+            .and_then(|line| line.rsplit_once(' '))
+            .expect("a gauge");
+        count.parse().expect("a number")
+    };
+    until("the agents have their targets", &agents, || {
+        agents.iter().map(owned).sum::<u32>() == expected
+    });
+    for agent in &agents {
         let problems = agent.get("/api/v0/cluster/problems").expect("it answers");
         assert!(
             !problems.contains("Scraped by several members"),
@@ -108,7 +129,7 @@ fn each_agent_scrapes_all_targets_in_spite_of_a_clustering_block() {
 }
 
 #[test]
-fn a_successor_delivers_the_backlog_and_no_series_gets_the_name_of_a_member() {
+fn a_successor_delivers_the_backlog_with_the_totals_of_its_predecessor() {
     let (folder, addresses) = (
         tempfile::tempdir().expect("a temporary folder"),
         free_addresses(8).expect("free ports"),
@@ -174,5 +195,9 @@ fn a_successor_delivers_the_backlog_and_no_series_gets_the_name_of_a_member() {
     until("the span and its metrics arrive", [&new, &store], || {
         read().contains("resourceSpans") && read().contains("resourceMetrics")
     });
-    assert!(!read().contains("collector.instance.id"), "{}", read());
+    assert!(
+        read().contains("old/otelcol.connector.spanmetrics.a"),
+        "{}",
+        read()
+    );
 }

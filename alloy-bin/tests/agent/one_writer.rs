@@ -1,4 +1,4 @@
-//! Spans and metrics reach the members of a cluster in turn, as through a Service. Each series has one writer, so the
+//! Spans, metrics and samples reach the members of a cluster in turn, as through a Service. Each series has one writer, so the
 //! increase of each counter is exact.
 #![cfg(feature = "otelcol")]
 
@@ -9,6 +9,8 @@ use std::time::{Duration, UNIX_EPOCH};
 use alloy_bin::testing::Receiver;
 use alloy_bin::testing::process::{Flags, Process, Start, free_addresses};
 use alloy_bin::testing::wait::until;
+use alloy_formats::telemetry::{Labels, SampleBatch};
+use alloy_formats::{RemoteWriteEncoder, compress};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const MEMBERS: usize = 3;
@@ -19,6 +21,8 @@ const CLIENTS: u64 = 12;
 struct Cluster {
     members: Vec<Process>,
     receivers: Vec<SocketAddr>,
+    /// The ports for remote write.
+    writes: Vec<SocketAddr>,
     endpoint: Receiver,
     /// The number of requests that each client has counted, and the time of its last point.
     rounds: u64,
@@ -29,17 +33,28 @@ struct Cluster {
 impl Cluster {
     /// Starts members with these values of the external label `zone`.
     async fn start(zones: [&str; MEMBERS]) -> Self {
+        Cluster::start_with(zones, "").await
+    }
+
+    /// Does the same, with this block in the receiver of remote write and in the service graph.
+    async fn start_with(zones: [&str; MEMBERS], block: &str) -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let endpoint = Receiver::start().await.expect("a port");
-        let addresses = free_addresses(2 * MEMBERS).expect("free ports");
+        let addresses = free_addresses(3 * MEMBERS).expect("free ports");
         let (join, receivers) = addresses.split_at(MEMBERS);
+        let (receivers, writes) = receivers.split_at(MEMBERS);
         let mut members = Vec::new();
         for (index, zone) in zones.into_iter().enumerate() {
             let name = format!("member-{index}");
             let config = folder.path().join(format!("{name}.alloy"));
             std::fs::write(
                 &config,
-                configuration(receivers[index], zone, &endpoint.write_url()),
+                configuration(
+                    (receivers[index], writes[index]),
+                    zone,
+                    block,
+                    &endpoint.write_url(),
+                ),
             )
             .expect("writable");
             let flags = Flags {
@@ -58,6 +73,7 @@ impl Cluster {
         let cluster = Cluster {
             members,
             receivers,
+            writes: writes.to_vec(),
             endpoint,
             rounds: 0,
             last_ns: now_ns(),
@@ -74,8 +90,12 @@ impl Cluster {
         until("the members know each other", &self.members, || {
             let page = member.get("/metrics").unwrap_or_default();
             let peers = member.get("/api/v0/web/peers").unwrap_or_default();
+            let mut counts = page
+                .lines()
+                .filter(|line| line.contains("kind=\"sharing\""));
             peers.matches("participant").count() == MEMBERS
-                && page.lines().any(|line| line.ends_with(&expected))
+                && page.contains(&expected)
+                && counts.all(|line| line.ends_with(&expected))
         });
     }
 
@@ -93,10 +113,54 @@ impl Cluster {
                 ("traces", spans(self.rounds)),
             ] {
                 until("a message is taken", &self.members, || {
-                    post(receiver, path, &body)
+                    post(receiver, &format!("/v1/{path}"), "json", body.as_bytes())
                 });
             }
         }
+    }
+
+    /// Sends some rounds of remote write to these members in turn. Each has one sample for each client.
+    fn write(&mut self, rounds: u64, members: &[usize]) {
+        for _ in 0..rounds {
+            std::thread::sleep(Duration::from_millis(3));
+            self.rounds += 1;
+            let (mut batch, mut plain) = (SampleBatch::default(), Vec::new());
+            for client in 0..CLIENTS {
+                let labels = [("__name__", "written"), ("client", &client.to_string())];
+                batch.push(labels, (now_ns() / 1_000_000) as i64, self.rounds as f64);
+            }
+            RemoteWriteEncoder::new(&Labels::new([("from", "test")]))
+                .encode(batch.iter(), &mut plain);
+            let address = self.writes[members[self.rounds as usize % members.len()]];
+            until(
+                "the samples are taken",
+                members.iter().map(|index| &self.members[*index]),
+                || {
+                    post(
+                        address,
+                        "/api/v1/metrics/write",
+                        "x-protobuf",
+                        &compress(&plain),
+                    )
+                },
+            );
+        }
+    }
+
+    /// Waits until the endpoint has the samples of so many rounds of remote write from a zone.
+    fn wait_for_written(&self, zone: &str, rounds: u64) {
+        let count = || {
+            self.endpoint.inspect(|recorded| {
+                let labels = [("__name__", "written"), ("zone", zone)];
+                let all = recorded.series_with(&labels);
+                all.map(|(_, series)| series.arrivals.len() as u64)
+                    .sum::<u64>()
+            })
+        };
+        until("the samples arrive", &self.members[..1], || {
+            count() >= CLIENTS * rounds
+        });
+        assert_eq!(count(), CLIENTS * rounds);
     }
 
     /// Returns what `increase` makes of all series with these labels: each fall is a reset.
@@ -189,12 +253,62 @@ async fn metrics_keep_the_external_labels_of_the_member_that_they_reach() {
     cluster.send(12, &[0, 1, 2]);
     cluster.wait_for_increase(&[("__name__", "delta_total"), ("zone", "a")], CLIENTS * 8);
     cluster.wait_for_increase(&[("__name__", "delta_total"), ("zone", "b")], CLIENTS * 4);
+    cluster.write(12, &[0, 1, 2]);
+    cluster.wait_for_written("a", 8);
+    cluster.wait_for_written("b", 4);
 }
 
-fn configuration(receiver: SocketAddr, zone: &str, url: &str) -> String {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn remote_write_arrives_in_order_after_an_outage_and_goes_on_without_a_dead_owner() {
+    let mut cluster = Cluster::start(["a"; MEMBERS]).await;
+    cluster.endpoint.refuse_out_of_order();
+    cluster.endpoint.down().await;
+    cluster.write(12, &[0, 1, 2]);
+    cluster.endpoint.up().await.expect("its port");
+    cluster.wait_for_written("a", 12);
+
+    cluster.members[2].kill().expect("it ends");
+    cluster.write(4, &[0, 1]);
+    until(
+        "each series has its last sample",
+        &cluster.members[..2],
+        || cluster.increase(&[("__name__", "written")]) == CLIENTS * 15,
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn members_pass_on_neither_samples_nor_spans_if_that_is_turned_off() {
+    for (block, is_shared) in [("", true), ("clustering { enabled = false }", false)] {
+        let cluster = Cluster::start_with(["a"; MEMBERS], block).await;
+        let page = cluster.members[0].get("/metrics").expect("it answers");
+        for (metric, component) in [
+            ("alloy_receive_http_shared_samples_total", "receive_http"),
+            ("alloy_otelcol_shared_spans_sent_total", "servicegraph"),
+        ] {
+            let is_its = |line: &str| line.starts_with(metric) && line.contains(component);
+            assert_eq!(page.lines().any(is_its), is_shared, "{metric}");
+        }
+    }
+}
+
+fn configuration(
+    (receiver, write): (SocketAddr, SocketAddr),
+    zone: &str,
+    block: &str,
+    url: &str,
+) -> String {
+    let (write_ip, write_port) = (write.ip(), write.port());
     let output = "metrics_flush_interval = \"500ms\"\noutput { metrics = [otelcol.exporter.prometheus.p.input] }";
     format!(
         r#"
+prometheus.receive_http "in" {{
+  http {{
+    listen_address = "{write_ip}"
+    listen_port    = {write_port}
+  }}
+  forward_to = [prometheus.relabel.r.receiver]
+  {block}
+}}
 otelcol.receiver.otlp "in" {{
   http {{ endpoint = "{receiver}" }}
   output {{
@@ -224,7 +338,7 @@ otelcol.connector.spanmetrics "shared" {{
 }}
 otelcol.connector.servicegraph "g" {{
   latency_histogram_buckets = ["1s"]
-  clustering {{ enabled = true }}
+  {block}
   {output}
 }}
 otelcol.connector.host_info "h" {{
@@ -297,17 +411,17 @@ fn spans(trace: u64) -> String {
 }
 
 /// Returns true if the agent has acknowledged the message.
-fn post(address: SocketAddr, signal: &str, body: &str) -> bool {
+fn post(address: SocketAddr, path: &str, format: &str, body: &[u8]) -> bool {
     let Ok(mut stream) = TcpStream::connect(address) else {
         return false;
     };
-    let request = format!(
-        "POST /v1/{signal} HTTP/1.1\r\nhost: a\r\ncontent-type: application/json\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
+    let head = format!(
+        "POST {path} HTTP/1.1\r\nhost: a\r\ncontent-type: application/{format}\r\nconnection: close\r\ncontent-length: {}\r\n\r\n",
         body.len()
     );
     let mut answer = String::new();
     let exchanged = stream
-        .write_all(request.as_bytes())
+        .write_all(&[head.as_bytes(), body].concat())
         .and_then(|()| stream.read_to_string(&mut answer));
-    exchanged.is_ok() && answer.starts_with("HTTP/1.1 200")
+    exchanged.is_ok() && answer.starts_with("HTTP/1.1 20")
 }

@@ -253,7 +253,7 @@ fn the_last_line_counts_undecided_traces_only_if_another_member_stays_without_th
     };
     let sampling = format!(
         r#"otelcol.receiver.otlp "in" {{; http {{; endpoint = "{}"; }}; output {{; traces = [otelcol.processor.tail_sampling.a.input]; }}; }}
-        otelcol.processor.tail_sampling "a" {{; decision_wait = "1h"; clustering {{; enabled = true; }}; output {{ }}
+        otelcol.processor.tail_sampling "a" {{; decision_wait = "1h"; output {{ }}
         policy {{; name = "a"; type = "status_code"; status_code {{; status_codes = ["ERROR"]; }}; }}; }}"#,
         addresses[2]
     );

@@ -51,7 +51,7 @@ ONE = Agent(
 otelcol.receiver.otlp "in" {
   grpc { endpoint = "127.0.0.1:4317" }; http { endpoint = "127.0.0.1:4318" }; output { metrics = [otelcol.exporter.prometheus.bridge.input] }
 }
-otelcol.exporter.prometheus "bridge" { forward_to = [prometheus.remote_write.store.receiver] }
+otelcol.exporter.prometheus "bridge" { include_collector_instance_id = false; forward_to = [prometheus.remote_write.store.receiver] }
 """,
 )
 
@@ -147,6 +147,15 @@ def test() -> None:
         "the last export has arrived", lambda: samples(PROMETHEUS).keys() >= samples(PEER).keys()
     )
     ours, theirs = samples(PROMETHEUS), samples(PEER)
+    # Only the agent begins each total of deltas with a zero, a millisecond before its first value.
+    begins: dict[str, float] = {}
+    for series, at in sorted(theirs):
+        begins.setdefault(series, at)
+    for series, at in list(ours):
+        if "ci/DELTA" in series and round(begins.get(series, 0) - at, 3) == 0.001:
+            zero = ours.pop((series, at))
+            if float(zero["count"] if isinstance(zero, dict) else zero):
+                fail(f"{series} begins with {zero}")
     wrong = [
         f"{series} at {at} is {ours.get((series, at))}, not {theirs.get((series, at))}"
         for series, at in sorted(ours.keys() | theirs.keys())

@@ -1,4 +1,4 @@
-{{/* A Deployment without clustering: a pod that stops hands its undelivered data to another one, and the pods share no work. */}}
+{{/* A Deployment without clustering: a pod that stops hands its undelivered data to another one, and the pods share only pushed data and the targets of sums. */}}
 
 {{- /* "true" if the pods share their work, also by a flag of the user. */}}
 {{- define "alloy.isClustered" -}}

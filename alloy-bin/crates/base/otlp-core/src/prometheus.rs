@@ -24,12 +24,12 @@ mod series;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Instant;
 
-use self::deltas::{Explicit, Total};
+use self::deltas::{Explicit, Total, WRITER_LABEL};
 use self::exemplars::exemplars;
 use self::exponential::{Buckets, Exponential};
 use self::layout::{BoundTexts, Layout};
 use self::names::{Kind, metric_name, unit_name};
-use self::series::{Label, labels};
+use self::series::{Label, add_label, labels};
 use super::value::{all, attributes, fields, last, text};
 use alloy_formats::proto::otlp::{
     data_point, data_point_flags, exponential_point, histogram_point, metric, metric_data,
@@ -170,6 +170,8 @@ struct Metric<'m> {
 struct Point<'p> {
     bytes: &'p [u8],
     labels: &'p [Label<'p>],
+    /// The key of the stream, if the point is a delta.
+    stream: Option<u64>,
     start_ns: u64,
     time_ns: u64,
     /// The value of a gauge or a sum.
@@ -336,10 +338,21 @@ impl Translation<'_> {
         } else {
             Vec::new()
         };
-        let labels = layout.labels();
+        let mut labels = layout.labels();
+        let stream = metric.is_delta.then(|| {
+            let mut hasher = DefaultHasher::new();
+            (metric.family, &labels).hash(&mut hasher);
+            hasher.finish()
+        });
+        let deltas = self.deltas;
+        if let Some(writer) = stream.and_then(|key| deltas.label(&self.out.additions, key, time_ns))
+        {
+            add_label(&mut labels, WRITER_LABEL, writer);
+        }
         let point = Point {
             bytes,
             labels: &labels,
+            stream,
             start_ns,
             time_ns,
             value,
@@ -534,31 +547,26 @@ impl Translation<'_> {
         point: &Point<'_>,
         delta: impl FnOnce() -> Total,
     ) -> Result<Option<Total>, &'static str> {
-        if !metric.is_delta {
+        let Some(key) = point.stream else {
             return Ok(None);
-        }
-        let mut hasher = DefaultHasher::new();
-        (metric.family, point.labels).hash(&mut hasher);
-        let (key, additions) = (hasher.finish(), &mut self.out.additions);
+        };
+        let additions = &mut self.out.additions;
         if point.is_stale {
             Deltas::end(additions, key);
             return Ok(None);
         }
-        let starts_at_zero =
+        let place = (key, point.start_ns..point.time_ns);
+        let (total, needs_zero) =
             self.deltas
-                .restart(additions, key, point.start_ns..point.time_ns, self.writer);
-        let total = self
-            .deltas
-            .add(additions, (key, point.time_ns), delta(), self.now)?
-            .clone();
-        if starts_at_zero {
+                .add(additions, place, delta(), (self.writer, self.now))?;
+        if needs_zero {
             self.push_zero(metric, point, &total);
         }
         Ok(Some(total))
     }
 
-    /// Adds samples with the value zero, one millisecond before the point. Readers then see a counter reset, whatever
-    /// another writer has left in the series.
+    /// Adds samples with the value zero, one millisecond before the point. Readers then count the first delta,
+    /// whatever an earlier total has left in the series.
     fn push_zero(&mut self, metric: &Metric<'_>, point: &Point<'_>, total: &Total) {
         let point = Point {
             time_ns: point.time_ns.saturating_sub(1_000_000),
@@ -604,6 +612,7 @@ impl Translation<'_> {
         let point = Point {
             bytes: &[],
             labels,
+            stream: None,
             start_ns: 0,
             time_ns,
             value,

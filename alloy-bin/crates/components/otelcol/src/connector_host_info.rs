@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use crate::losses::has_spans;
 use crate::otlp::{DebugMetrics, Output};
 use crate::spanmetrics::INSTANCE;
-use crate::summaries::Instance;
+use crate::summaries::instance_id;
 use alloy_component::{
     Component, ConsumeError, Consumer, Context, ExportType, Flow, OtelConsumer, export,
 };
@@ -55,7 +55,8 @@ impl Decode for Arguments {
 /// The component `otelcol.connector.host_info`.
 pub struct ConnectorHostInfo {
     id: Arc<str>,
-    instance: Instance,
+    /// The value of `collector.instance.id`, if other members may write the same hosts.
+    instance: Option<String>,
     interval: Duration,
     hosts: Arc<Hosts>,
 }
@@ -92,7 +93,8 @@ impl Component for ConnectorHostInfo {
             .exports
             .set("input", Value::from(hosts.clone() as OtelConsumer));
         Ok(ConnectorHostInfo {
-            instance: Instance::of(&context),
+            instance: (context.ownership.has_cluster() && !context.ownership.is_handover_only())
+                .then(|| instance_id(&context)),
             id: context.id,
             interval,
             hosts,
@@ -139,7 +141,7 @@ impl ConnectorHostInfo {
         let now_ns = alloy_system::now_ns();
         let batch = metrics(
             seen.iter().map(String::as_str),
-            self.instance.of_member(),
+            self.instance.as_deref(),
             now_ns as u64,
         );
         if let Err(error) = self.hosts.now().1.offer(&batch).await {

@@ -1,5 +1,7 @@
 //! `otelcol.connector.servicegraph`: makes metrics of the requests between services.
 
+use std::io::Write as _;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
@@ -10,17 +12,19 @@ use tokio_util::sync::CancellationToken;
 use crate::losses::has_spans;
 use crate::otlp::{DebugMetrics, Output};
 use crate::servicegraph::{Graph, Settings};
-use crate::summaries::{Instance, Summaries};
+use crate::summaries::{Summaries, instance_id};
 use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Flow, export};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect, OtlpBatch, Page, write_metrics};
-use alloy_ownership::Sharing;
+use alloy_ownership::{Ownership, Sharing};
+use alloy_system::{finished, spawn_blocking, storage};
 use alloy_traces::{Moving, Owner, Shared, TraceId};
 
 /// The arguments of `otelcol.connector.servicegraph`.
 pub struct Arguments {
     settings: Settings,
-    sharing: Sharing,
+    /// `None` means that there is no block `clustering`.
+    sharing: Option<Sharing>,
     output: Output,
 }
 
@@ -29,7 +33,7 @@ impl Decode for Arguments {
         body.block::<DebugMetrics>("debug_metrics");
         Arguments {
             settings: Settings::decode(body),
-            sharing: body.block("clustering").unwrap_or_default(),
+            sharing: Sharing::read_for_pushes(body),
             output: body.required_block("output"),
         }
     }
@@ -39,6 +43,9 @@ impl Decode for Arguments {
 pub struct ConnectorServicegraph {
     settings: Settings,
     observer: Arc<Observer>,
+    ownership: Ownership,
+    /// The file in which waiting requests outlast a restart.
+    waiting_file: PathBuf,
     /// The way to other members, if they share the traces.
     shared: Option<Shared>,
 }
@@ -73,6 +80,37 @@ impl Observer {
     }
 }
 
+impl ConnectorServicegraph {
+    /// Continues with the requests that were waiting at the last stop.
+    async fn restore_waiting(&self) {
+        let (path, observer) = (self.waiting_file.clone(), self.observer.clone());
+        let restore = move || {
+            let effect = "the requests that were waiting at the last stop are not counted";
+            let read = |content: Vec<u8>| observer.graph().restore(&content).ok();
+            // `load` logs its errors.
+            if let Ok(Some(())) = storage::load(&path, effect, read)
+                && let Err(error) = std::fs::remove_file(&path)
+            {
+                tracing::warn!(path = %path.display(), %error, "cannot remove a file; its requests count again after a restart");
+            }
+        };
+        finished(spawn_blocking(restore).await);
+    }
+
+    /// Saves the requests that no other member has taken.
+    async fn save_waiting(&self) {
+        let content = self.observer.graph().take_waiting();
+        if content.is_empty() {
+            return;
+        }
+        let path = self.waiting_file.clone();
+        let save = move || storage::replace(&path, |file| file.write_all(&content));
+        if let Err(error) = finished(spawn_blocking(save).await) {
+            tracing::warn!(component_id = &*self.observer.id, %error, "cannot save the requests that wait for a span; they are not counted");
+        }
+    }
+}
+
 fn unix_ns() -> u64 {
     alloy_system::now_ns() as u64
 }
@@ -95,22 +133,26 @@ impl Component for ConnectorServicegraph {
             is_immediate: settings.interval.is_zero(),
             graph: Mutex::new(Graph::new(
                 settings.clone(),
-                Instance::of(&context),
+                instance_id(&context),
                 unix_ns(),
             )),
             output: Mutex::new(output),
             summaries: Summaries::default(),
         });
+        let sharing = context.ownership.sharing_by_default(sharing);
         let (input, shared) = alloy_traces::input(&context, sharing, observer.clone());
         context.exports.set("input", Value::from(input));
         Ok(ConnectorServicegraph {
             settings,
             observer,
+            ownership: context.ownership,
+            waiting_file: context.storage.join("waiting.jsonl"),
             shared,
         })
     }
 
     async fn run(&self, stop: CancellationToken) {
+        self.restore_waiting().await;
         let every = |period| {
             let mut interval = interval_at(Instant::now() + period, period);
             interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -144,6 +186,7 @@ impl Component for ConnectorServicegraph {
             shared.close_and_wait().await;
             shared.hand_over().await;
         }
+        self.save_waiting().await;
         let observer = &self.observer;
         observer.send().await;
         observer.summaries.finish(&observer.output()).await;
@@ -154,7 +197,7 @@ impl Component for ConnectorServicegraph {
             arguments.settings == self.settings,
             "other metrics have to begin anew"
         );
-        let is_shared = arguments.sharing == Sharing::Clustered;
+        let is_shared = self.ownership.sharing_by_default(arguments.sharing) == Sharing::Clustered;
         anyhow::ensure!(
             is_shared == self.shared.is_some(),
             "clustering is switched by a restart of the component"

@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 use crate::losses::has_spans;
 use crate::otlp::{DebugMetrics, Output};
 use crate::spanmetrics::{Settings, Totals};
-use crate::summaries::{Instance, Summaries};
+use crate::summaries::{Summaries, instance_id};
 use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Flow, export};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect, OtlpBatch, Page, write_metrics};
@@ -27,7 +27,7 @@ impl Decode for Arguments {
         body.block::<DebugMetrics>("debug_metrics");
         Arguments {
             settings: Settings::decode(body),
-            sharing: body.block("clustering").unwrap_or_default(),
+            sharing: Sharing::read_for_pushes(body).unwrap_or_default(),
             output: body.required_block("output"),
         }
     }
@@ -65,7 +65,7 @@ impl Component for ConnectorSpanmetrics {
             sharing,
             output,
         } = arguments;
-        let instance = Instance::of(&context);
+        let instance = instance_id(&context);
         let counter = Arc::new(Counter(Mutex::new(Totals::new(settings.clone(), instance))));
         let (input, shared) = alloy_traces::input(&context, sharing, counter.clone());
         context.exports.set("input", Value::from(input));
@@ -90,7 +90,6 @@ impl Component for ConnectorSpanmetrics {
         if let Some(shared) = &self.shared {
             shared.close_and_wait().await;
         }
-        self.counter.totals().end();
         self.send().await;
         self.summaries.finish(&self.output()).await;
     }

@@ -6,12 +6,10 @@
 //! | `collisions.rs` | finds resources that write the same series |
 //! | `known_series.rs` | recognizes messages with the series of the last one |
 //! | `sharing.rs` | in a cluster, passes each resource to the member that writes its series |
-//! | `writers.rs` | the members that can write for each other |
 
 mod collisions;
 mod known_series;
 mod sharing;
-mod writers;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
@@ -26,9 +24,10 @@ use self::sharing::Shared;
 use crate::losses::{NOT_CONVERTIBLE, WRONG_SIGNAL};
 use crate::otlp::DebugMetrics;
 use crate::screening::Screening;
+use crate::summaries::{instance_id, read_has_instance};
 use alloy_component::{
     Attempt, Component, ConsumeError, Consumer, Context, ExportType, Fanout, Flow, MetricsReceiver,
-    OtelConsumer, discard_otlp, export,
+    OneWriter, OtelConsumer, Share, discard_otlp, export,
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{
@@ -45,6 +44,8 @@ pub struct Arguments {
     now: ActiveSettings,
     gc_frequency: Duration,
     sharing: Sharing,
+    /// True if the totals of deltas have their writer in a label.
+    has_instance: bool,
 }
 
 /// The conversion options and the consumers, which can change while the component runs.
@@ -86,7 +87,7 @@ impl Decode for Arguments {
             body.error_at("gc_frequency", "must be above zero");
         }
         let forward_to: Vec<MetricsReceiver> = body.required("forward_to");
-        let sharing = body.block("clustering").unwrap_or(Sharing::Clustered);
+        let sharing = Sharing::read_for_pushes(body).unwrap_or(Sharing::Clustered);
         Arguments {
             now: ActiveSettings {
                 options,
@@ -94,6 +95,7 @@ impl Decode for Arguments {
             },
             gc_frequency,
             sharing,
+            has_instance: read_has_instance(body),
         }
     }
 }
@@ -112,16 +114,9 @@ const PART_POINTS_MIN: u32 = 1000;
 pub struct ExporterPrometheus {
     bridge: Arc<Bridge>,
     sharing: Sharing,
+    has_instance: bool,
     /// The way to other members, if the agent is in a cluster and shares the resources.
     shared: Option<Arc<Shared>>,
-}
-
-/// The way in which a member of a cluster writes series.
-#[derive(Clone, Copy)]
-struct Share {
-    /// A hash of all settings that determine the series and their endpoints.
-    destination: u64,
-    writer: Writer,
 }
 
 /// The progress within a message.
@@ -262,7 +257,7 @@ impl Bridge {
     }
 
     /// Converts metrics, and passes the samples to the receivers. `share` is `None` if no other agent has these series.
-    async fn write(&self, batch: &OtlpBatch, share: Option<Share>) -> Result<(), ConsumeError> {
+    async fn convert(&self, batch: &OtlpBatch, share: Option<Share>) -> Result<(), ConsumeError> {
         let screening = Screening::of(batch);
         let part_bytes = PART_BYTES_MAX.min(Budget::shared().bytes() / 64);
         let fits =
@@ -287,7 +282,11 @@ impl Bridge {
         share: Option<Share>,
         progress: &mut Progress,
     ) -> Result<(), ConsumeError> {
-        let writer = share.map_or(Writer::Single, |share| share.writer);
+        let writer = share.map_or(Writer::Single, |share| {
+            share
+                .sole_since
+                .map_or(Writer::OneOfSeveral, Writer::SingleSince)
+        });
         let ActiveSettings { options, next } = self.now();
         let (mut dropped, mut reason) = (0, "");
         let (attempt, mut result) = (Attempt::current(), Ok(()));
@@ -378,22 +377,6 @@ impl Bridge {
         }
         result
     }
-
-    /// Returns a hash of all settings that determine the series and their endpoints, unless a receiver is being replaced.
-    fn destination(&self) -> Option<u64> {
-        let ActiveSettings { options, next } = self.now();
-        let PrometheusOptions {
-            scope_labels,
-            suffixes,
-            resource_labels,
-            ..
-        } = options;
-        let text = format!(
-            "{scope_labels} {suffixes} {resource_labels} {}",
-            next.destination()?
-        );
-        Some(twox_hash::XxHash3_64::oneshot(text.as_bytes()))
-    }
 }
 
 #[async_trait]
@@ -404,13 +387,17 @@ impl Component for ExporterPrometheus {
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
-        let sharing = arguments.sharing;
+        let (sharing, has_instance) = (arguments.sharing, arguments.has_instance);
         let bridge = Arc::new(Bridge::new(arguments));
-        let is_shared = sharing == Sharing::Clustered
-            && context.ownership.has_cluster()
-            && !context.ownership.is_handover_only();
+        if has_instance {
+            let (name, now_ns) = (instance_id(&context), alloy_system::now_ns() as u64);
+            bridge.change_deltas(|deltas| deltas.label_with(name, now_ns));
+        }
         let shared =
-            is_shared.then(|| Shared::new(&context.ownership, context.id.clone(), bridge.clone()));
+            (sharing == Sharing::Clustered && context.ownership.has_cluster()).then(|| {
+                let writer = OneWriter::new(&context.ownership, context.id.clone(), bridge.clone());
+                Arc::new(Shared(writer))
+            });
         let input: OtelConsumer = match &shared {
             Some(shared) => shared.clone(),
             None => bridge.clone(),
@@ -419,6 +406,7 @@ impl Component for ExporterPrometheus {
         Ok(ExporterPrometheus {
             bridge,
             sharing,
+            has_instance,
             shared,
         })
     }
@@ -436,7 +424,7 @@ impl Component for ExporterPrometheus {
         };
         let following = async {
             if let Some(shared) = &self.shared {
-                shared.follow(&stop).await;
+                shared.0.follow(&stop).await;
             }
         };
         tokio::join!(forgetting, following);
@@ -446,6 +434,10 @@ impl Component for ExporterPrometheus {
         anyhow::ensure!(
             arguments.sharing == self.sharing,
             "clustering is switched by a restart of the component"
+        );
+        anyhow::ensure!(
+            arguments.has_instance == self.has_instance,
+            "other series have to begin anew"
         );
         *self
             .bridge
@@ -490,7 +482,7 @@ impl Consumer<OtlpBatch> for Bridge {
             );
             return Ok(());
         }
-        self.write(batch, None).await
+        self.convert(batch, None).await
     }
 
     async fn durable(&self) {

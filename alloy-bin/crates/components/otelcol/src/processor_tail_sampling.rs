@@ -10,7 +10,7 @@ use crate::tail_sampling::{Settings, TraceBuffer};
 use alloy_component::{Component, Context, ExportType, Flow, export};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::Page;
-use alloy_ownership::Sharing;
+use alloy_ownership::{Ownership, Sharing};
 use alloy_traces::Shared;
 
 /// The arguments of `otelcol.processor.tail_sampling`.
@@ -32,6 +32,7 @@ impl Decode for Arguments {
 /// The component `otelcol.processor.tail_sampling`.
 pub struct ProcessorTailSampling {
     trace_buffer: Arc<TraceBuffer>,
+    ownership: Ownership,
     /// The way to other members, if they share the traces.
     shared: Option<Shared>,
 }
@@ -44,7 +45,9 @@ impl Component for ProcessorTailSampling {
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
-        let sharing = arguments.settings.sharing;
+        let sharing = context
+            .ownership
+            .sharing_by_default(arguments.settings.sharing);
         let trace_buffer = Arc::new(TraceBuffer::open(
             &context,
             arguments.settings,
@@ -54,6 +57,7 @@ impl Component for ProcessorTailSampling {
         context.exports.set("input", Value::from(input));
         Ok(ProcessorTailSampling {
             trace_buffer,
+            ownership: context.ownership,
             shared,
         })
     }
@@ -63,7 +67,10 @@ impl Component for ProcessorTailSampling {
     }
 
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
-        let is_shared = arguments.settings.sharing == Sharing::Clustered;
+        let is_shared = self
+            .ownership
+            .sharing_by_default(arguments.settings.sharing)
+            == Sharing::Clustered;
         anyhow::ensure!(
             is_shared == self.shared.is_some(),
             "clustering is switched by a restart of the component"

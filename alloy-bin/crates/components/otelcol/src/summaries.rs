@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use crate::otlp::Output;
-use alloy_component::{Attempt, Context, Reason, discard};
+use alloy_component::{Attempt, Context, Reason, WriterName, discard};
+use alloy_config::Body;
 use alloy_formats::telemetry::{OtlpBatch, metrics};
 use alloy_system::internal::StateShare;
 
@@ -18,29 +19,15 @@ const NO_ROOM: Reason = Reason::lost(
 /// The largest number of messages that wait for consumers without room.
 const WAITING_MAX: usize = 10;
 
-/// The connector that writes a series. Each member of a cluster sees a part of the spans and has totals of its own, so
-/// its series need an attribute that those of the other members do not have.
-#[derive(Default)]
-pub(crate) struct Instance {
-    /// The value of `collector.instance.id`: the agent and the component.
-    pub(crate) id: String,
-    /// True if the agent is a member of a cluster.
-    pub(crate) is_member: bool,
+/// Returns the value of `collector.instance.id`: the agent and the component. Each agent sees a part of the data and has
+/// totals of its own, so its series need an attribute that those of other agents do not have.
+pub(crate) fn instance_id(context: &Context) -> String {
+    format!("{}/{}", WriterName::of(&context.ownership), context.id)
 }
 
-impl Instance {
-    pub(crate) fn of(context: &Context) -> Self {
-        let id = format!("{}/{}", context.ownership.me(), context.id);
-        Instance {
-            id,
-            is_member: context.ownership.has_cluster() && !context.ownership.is_handover_only(),
-        }
-    }
-
-    /// Returns the ID if the agent is a member of a cluster.
-    pub(crate) fn of_member(&self) -> Option<&str> {
-        self.is_member.then_some(&self.id)
-    }
+/// Reads the argument that tells whether totals have `collector.instance.id`.
+pub(crate) fn read_has_instance(body: &mut Body<'_>) -> bool {
+    body.optional("include_collector_instance_id", true)
 }
 
 metrics! {

@@ -6,6 +6,8 @@
 //! | `consumer.rs` | the trait `Consumer`: how a batch passes from one component to the next |
 //! | `fanout.rs` | the receivers of one `forward_to` |
 //! | `branches.rs`, `attempt.rs` | all destinations take a batch, or none; what a refusal would cause |
+//! | `one_writer.rs` | pushed data goes to the members that own its series |
+//! | `writer_name.rs` | the name of this agent in the labels of its totals |
 //! | `values.rs` | receivers as values of a configuration |
 //! | `target.rs`, `targets.rs` | targets, and targets as values of a configuration |
 //! | `internal/` | long lists of targets: what has changed in them, and how they take little memory |
@@ -31,6 +33,7 @@ pub mod files;
 #[doc(hidden)]
 pub mod internal;
 pub mod log_source;
+mod one_writer;
 mod polled;
 pub mod positions;
 pub mod readers;
@@ -39,6 +42,7 @@ mod target;
 mod targets;
 mod values;
 mod watcher;
+mod writer_name;
 
 pub use attempt::Attempt;
 pub use branches::Branches;
@@ -51,12 +55,14 @@ pub use consumer::{
 pub use current::Current;
 pub use enrichment::{Enriched, Enrichment, Labelled};
 pub use fanout::Fanout;
+pub use one_writer::{LocalWriter, OneWriter, Share, SharingCounts};
 pub use polled::{Polled, Source, text_value};
 pub use tap::{Outlet, set_otlp_printer};
 pub use target::Target;
 pub use targets::{MadeOf, SharedTarget, target_values};
 pub use values::{ExportType, export, has_receiver, watch};
 pub use watcher::{Counted, ITEMS_MAX, Item, TEXT_MAX, Watched, Watcher};
+pub use writer_name::WriterName;
 
 // Accounts and tasks, so that a component needs no further crate for them.
 pub use alloy_system::{

@@ -248,9 +248,17 @@ impl Ownership {
         self.member().network().is_some()
     }
 
-    /// Returns true if the members only take over each other's undelivered data (`--cluster.handover-address`). Components
-    /// then collect and label their data as they do in an agent without a cluster.
-    #[doc(hidden)]
+    /// Returns the sharing of a component whose block `clustering` says this. Without the block, agents that can know
+    /// others share.
+    pub fn sharing_by_default(&self, block: Option<Sharing>) -> Sharing {
+        block.unwrap_or(match self.has_cluster() {
+            true => Sharing::Clustered,
+            false => Sharing::Alone,
+        })
+    }
+
+    /// Returns true for an agent with `--cluster.handover-address`. Such agents share only pushed data, and the targets that
+    /// they add up.
     pub fn is_handover_only(&self) -> bool {
         self.member().is_handover_only()
     }

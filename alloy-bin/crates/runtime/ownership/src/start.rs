@@ -212,7 +212,7 @@ impl MemberTask {
         }
     }
 
-    /// Makes the node a member that [shares no work](Ownership::is_handover_only). Call it before the first component is built.
+    /// Makes the node a member that [only hands over](Ownership::is_handover_only). Call it before the first component is built.
     #[doc(hidden)]
     pub fn set_handover_only(&mut self) {
         self.ownership.member().set_handover_only();

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::rule::{COMMA, Rule};
 use alloy_config::{Body, Decode};
+use alloy_ownership::Sharing;
 use alloy_scraping::internal::Grouping;
 use alloy_scraping::scraper::Clustering;
 
@@ -28,7 +29,7 @@ impl Arguments {
     /// Reads these arguments, and the block `clustering`, which has one of them.
     pub fn read(body: &mut Body<'_>, scrape_interval: Duration) -> (Clustering, Self) {
         let block: Option<GroupedClustering> = body.block("clustering");
-        let GroupedClustering(clustering, grouping) = block.unwrap_or_default();
+        let GroupedClustering(mut clustering, grouping) = block.unwrap_or_default();
         let mut arguments = Arguments {
             rules: Vec::new(),
             interval: None,
@@ -51,6 +52,10 @@ impl Arguments {
             body.error(format!(
                 "there are more than {RULES_MAX} blocks `aggregate`; let one match several metrics"
             ));
+        }
+        // Agents that only hand over scrape all targets each. Equal raw series collide in the store, but sums would add up.
+        if body.is_turned_off("clustering") && arguments.has_rules() && !clustering.is_declined {
+            clustering.sharing = Sharing::Clustered;
         }
         let interval: Option<Duration> = body.optional("aggregate_interval", None);
         if interval.is_some_and(|interval| interval < INTERVAL_MIN) {

@@ -16,8 +16,8 @@ use crate::reducer::Rules;
 use crate::schedule::Schedule;
 use crate::state_file::{self, States};
 use crate::sums::Due;
-use alloy_component::internal::{ClusterName, long_work};
-use alloy_component::{Account, Condition, Context, Fanout, Removal, discard, report};
+use alloy_component::internal::long_work;
+use alloy_component::{Account, Condition, Context, Fanout, Removal, WriterName, discard, report};
 use alloy_formats::telemetry::{Page, SampleBatch};
 use alloy_ownership::Sharing;
 use alloy_scraping::internal::{Reducer, StateDetail};
@@ -41,7 +41,7 @@ const UNUSED_LISTED_MAX: usize = 20;
 #[doc(hidden)]
 pub struct Reduction {
     id: Arc<str>,
-    /// The name of the member, after that of its cluster.
+    /// The name of the agent in `summed_by`.
     member: String,
     sharing: Sharing,
     storage: PathBuf,
@@ -72,16 +72,10 @@ struct Writer<'a> {
 impl Reduction {
     /// Creates a reduction without rules, which does nothing.
     pub fn new(context: &Context, sharing: Sharing) -> Self {
-        let (ownership, cluster) = (
-            &context.ownership,
-            context.ownership.shared::<ClusterName>(),
-        );
+        let ownership = &context.ownership;
         Reduction {
             id: context.id.clone(),
-            member: match cluster.get() {
-                Some(cluster) => format!("{cluster}/{}", ownership.me()),
-                None => ownership.me(),
-            },
+            member: WriterName::of(ownership),
             sharing: if ownership.has_cluster() {
                 sharing
             } else {

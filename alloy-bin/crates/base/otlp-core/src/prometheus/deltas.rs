@@ -4,6 +4,8 @@
 //! Therefore a message that is refused and sent again counts only once. A message that was
 //! accepted, but is sent again because the sender did not get the answer, also counts only once: a
 //! point with the same timestamp as the last one is taken for the same point.
+//!
+//! A total begins with a sample of zero, and has its writer in a label.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -20,7 +22,10 @@ const CELL_BYTES: usize = 16;
 /// The size of a stream's entry in the table, without its numbers.
 const CELLS_OF_STREAM: usize = 24;
 
-/// Tells whether other agents may write to the same series.
+/// The label for the writer of a total. The connectors' attribute `collector.instance.id` becomes the same one.
+pub(super) const WRITER_LABEL: &str = "collector_instance_id";
+
+/// Tells whether other members may add up the same streams. Without [`WRITER_LABEL`], they write to the same series.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Writer {
@@ -50,26 +55,25 @@ pub(super) struct Explicit {
 }
 
 impl Total {
-    /// Adds a delta. If the buckets don't match, the stream starts again with the delta, which
-    /// readers see as a counter reset.
-    fn plus(&self, delta: Total) -> Total {
-        match (self, &delta) {
-            (Total::Sum(total), Total::Sum(delta)) => Total::Sum(total + delta),
+    /// Adds a delta. Returns `None` if the buckets don't match.
+    fn plus(&self, delta: &Total) -> Option<Total> {
+        match (self, delta) {
+            (Total::Sum(total), Total::Sum(delta)) => Some(Total::Sum(total + delta)),
             (Total::Explicit(total), Total::Explicit(delta)) if total.bounds == delta.bounds => {
                 let counts = total.counts.iter().zip(&delta.counts);
-                Total::Explicit(Explicit {
+                Some(Total::Explicit(Explicit {
                     count: total.count.saturating_add(delta.count),
                     sum: total.sum.zip(delta.sum).map(|(total, delta)| total + delta),
                     counts: counts
                         .map(|(total, delta)| total.saturating_add(*delta))
                         .collect(),
                     bounds: total.bounds.clone(),
-                })
+                }))
             }
             (Total::Exponential(total), Total::Exponential(part)) => {
-                total.plus(part).map_or(delta, Total::Exponential)
+                total.plus(part).map(Total::Exponential)
             }
-            _ => delta,
+            _ => None,
         }
     }
 
@@ -108,6 +112,26 @@ struct Stream {
     last_ns: u64,
     seen: Instant,
     total: Total,
+    /// True if the series has [`WriterLabel::of_run`].
+    is_of_run: bool,
+}
+
+impl Stream {
+    /// Returns true if a sample of zero fits between the last point and one at this time.
+    fn has_room_before(&self, time_ns: u64) -> bool {
+        milliseconds(time_ns) > milliseconds(self.last_ns) + 1
+    }
+}
+
+/// The values of [`WRITER_LABEL`].
+#[derive(Debug)]
+struct WriterLabel {
+    /// The value that stays the same after a restart.
+    lasting: String,
+    /// The value for streams that begin with a point from before `started_ns`. The last run may have written that point
+    /// already. In its series, the zero would come before its last total, which readers would then count again.
+    of_run: String,
+    started_ns: u64,
 }
 
 /// The totals of all streams, by the hash of their names and labels.
@@ -119,6 +143,7 @@ pub struct Deltas {
     cells_max: Option<usize>,
     /// Another member may have written the points that were added before this time, too.
     copied_until: Option<Instant>,
+    label: Option<WriterLabel>,
 }
 
 /// The changes that one message makes to the totals.
@@ -129,30 +154,44 @@ pub struct Additions {
 }
 
 impl Deltas {
-    /// Ends a stream if the series may have a value of another writer between the stream's last point and a delta for
-    /// this interval. Returns true if so, and also for a new stream: the series then has to start at zero.
-    pub(super) fn restart(
-        &self,
-        additions: &mut Additions,
-        key: u64,
-        interval_ns: Range<u64>,
-        writer: Writer,
-    ) -> bool {
-        if writer == Writer::Single {
-            return false;
+    /// Gives all totals a label with the name of their writer, which has started at this time.
+    pub fn label_with(&mut self, name: String, started_ns: u64) {
+        self.label = Some(WriterLabel {
+            of_run: format!("{name}@{}", milliseconds(started_ns)),
+            lasting: name,
+            started_ns,
+        });
+    }
+
+    /// Returns the value of [`WRITER_LABEL`] for a point of a stream, if totals have that label.
+    pub(super) fn label(&self, additions: &Additions, key: u64, time_ns: u64) -> Option<&str> {
+        let label = self.label.as_ref()?;
+        Some(match self.is_of_run(additions, key, time_ns) {
+            true => &label.of_run,
+            false => &label.lasting,
+        })
+    }
+
+    fn is_of_run(&self, additions: &Additions, key: u64, time_ns: u64) -> bool {
+        match self.stream(additions, key) {
+            Some(stream) => stream.is_of_run,
+            None => self
+                .label
+                .as_ref()
+                .is_some_and(|label| time_ns < label.started_ns),
         }
-        let Some(stream) = self.stream(additions, key) else {
-            return true;
-        };
+    }
+
+    /// Returns true if the series may have a value of another member between the stream's last point and a delta for
+    /// this interval.
+    fn is_interrupted(&self, stream: &Stream, interval_ns: &Range<u64>, writer: Writer) -> bool {
         let was_single = matches!(writer, Writer::SingleSince(since) if since <= stream.seen);
-        let has_room_between = milliseconds(interval_ns.end) > milliseconds(stream.last_ns) + 1;
         let may_be_copied = self.copied_until.is_some_and(|until| stream.seen < until);
         let follows_own_point = interval_ns.start == stream.last_ns && !may_be_copied;
-        if was_single || follows_own_point || !has_room_between {
-            return false;
-        }
-        Deltas::end(additions, key);
-        true
+        writer != Writer::Single
+            && !was_single
+            && !follows_own_point
+            && stream.has_room_before(interval_ns.end)
     }
 
     fn stream<'a>(&'a self, additions: &'a Additions, key: u64) -> Option<&'a Stream> {
@@ -162,39 +201,46 @@ impl Deltas {
         }
     }
 
-    /// Adds a delta to its stream. Returns the new total, or the reason why the delta can't be
-    /// added.
-    pub(super) fn add<'a>(
+    /// Adds a delta for an interval to its stream. Returns the new total, with true if it begins with this delta and needs a
+    /// sample of zero. An error is the reason why the delta can't be added.
+    pub(super) fn add(
         &self,
-        additions: &'a mut Additions,
-        (key, time_ns): (u64, u64),
+        additions: &mut Additions,
+        (key, interval_ns): (u64, Range<u64>),
         delta: Total,
-        now: Instant,
-    ) -> Result<&'a Total, &'static str> {
-        let before = self.stream(additions, key);
-        let total = match before {
+        (writer, now): (Writer, Instant),
+    ) -> Result<(Total, bool), &'static str> {
+        let (before, time_ns) = (self.stream(additions, key), interval_ns.end);
+        let is_of_run = self.is_of_run(additions, key, time_ns);
+        let (total, needs_zero) = match before {
             Some(before) if time_ns < before.last_ns => {
                 return Err("a delta is older than the one before it");
             }
-            Some(before) if time_ns == before.last_ns => before.total.clone(),
-            Some(before) => before.total.plus(delta),
+            Some(before) if time_ns == before.last_ns => (before.total.clone(), false),
+            Some(before) if self.is_interrupted(before, &interval_ns, writer) => (delta, true),
+            Some(before) => match before.total.plus(&delta) {
+                Some(total) => (total, false),
+                None => (delta, before.has_room_before(time_ns)),
+            },
             None if self.cells + additions.cells + delta.cells()
                 > self.cells_max.unwrap_or(CELLS_MAX) =>
             {
                 return Err("there is no memory for more streams of deltas");
             }
-            None => delta,
+            None => (delta, true),
         };
         let more_cells = total
             .cells()
             .saturating_sub(before.map_or(0, |before| before.total.cells()));
         additions.cells += more_cells;
-        let stream = additions.streams.entry(key).insert_entry(Some(Stream {
+        let stream = Stream {
             last_ns: time_ns,
             seen: now,
-            total,
-        }));
-        Ok(&stream.into_mut().as_ref().expect("just inserted").total)
+            total: total.clone(),
+            is_of_run,
+        };
+        additions.streams.insert(key, Some(stream));
+        Ok((total, needs_zero))
     }
 
     /// Ends a stream.
@@ -229,19 +275,16 @@ impl Deltas {
 
     /// Notes that another member may write the points that are added before this time, too, each with a total that starts at
     /// zero. A reader would count this member's whole total again if it went on.
-    #[doc(hidden)]
     pub fn expect_copies_until(&mut self, until: Instant) {
         self.copied_until = Some(until);
     }
 
     /// Returns the memory of all streams.
-    #[doc(hidden)]
     pub fn bytes(&self) -> usize {
         self.cells * CELL_BYTES
     }
 
     /// Sets the memory above which new streams are refused.
-    #[doc(hidden)]
     pub fn set_bytes_max(&mut self, bytes: usize) {
         self.cells_max = Some(CELLS_MAX.min(bytes / CELL_BYTES));
     }
@@ -270,24 +313,24 @@ mod tests {
 
     #[test]
     fn a_new_stream_is_refused_when_there_is_no_room_and_a_known_one_goes_on() {
-        let (mut deltas, now) = (Deltas::default(), Instant::now());
+        let (mut deltas, now) = (Deltas::default(), (Writer::Single, Instant::now()));
         let mut additions = Additions::default();
         assert_eq!(
-            deltas.add(&mut additions, (1, 1), Total::Sum(1.0), now),
-            Ok(&Total::Sum(1.0))
+            deltas.add(&mut additions, (1, 0..1), Total::Sum(1.0), now),
+            Ok((Total::Sum(1.0), true))
         );
         deltas.commit(additions);
         assert_eq!(deltas.cells, CELLS_OF_STREAM + 1);
         deltas.cells = CELLS_MAX;
         let mut additions = Additions::default();
-        let refused = deltas.add(&mut additions, (2, 1), Total::Sum(1.0), now);
+        let refused = deltas.add(&mut additions, (2, 0..1), Total::Sum(1.0), now);
         assert_eq!(
             refused,
             Err("there is no memory for more streams of deltas")
         );
         assert_eq!(
-            deltas.add(&mut additions, (1, 2), Total::Sum(1.0), now),
-            Ok(&Total::Sum(2.0))
+            deltas.add(&mut additions, (1, 1..2), Total::Sum(1.0), now),
+            Ok((Total::Sum(2.0), false))
         );
         Deltas::end(&mut additions, 1);
         deltas.commit(additions);

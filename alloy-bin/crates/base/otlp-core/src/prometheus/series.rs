@@ -149,6 +149,14 @@ impl<'b> Resource<'b> {
     }
 }
 
+/// Adds a label to sorted ones. If they have one with this name, the values are joined.
+pub(super) fn add_label<'l>(labels: &mut Vec<Label<'l>>, name: &'l str, value: &'l str) {
+    match labels.binary_search_by(|(known, _)| (**known).cmp(name)) {
+        Ok(place) => labels[place].1 = format!("{};{value}", labels[place].1).into(),
+        Err(place) => labels.insert(place, (name.into(), value.into())),
+    }
+}
+
 /// Returns all labels, sorted by name. If several attributes become the same label, their values
 /// are joined in the order of the attributes' names.
 pub(super) fn labels<'l>(

@@ -364,19 +364,19 @@ fn delta(second: u64, scale: i64, bound: f64) -> Bytes {
     ))
 }
 
+/// Returns the samples at whole seconds. The zeros with which totals begin are a millisecond earlier.
+fn totals(translated: &Translated) -> impl Iterator<Item = alloy_formats::telemetry::Sample<'_>> {
+    let all = translated.samples.iter();
+    all.filter(|sample| sample.timestamp_ms % 1000 == 0)
+}
+
 #[test]
 fn deltas_are_added_up_once_however_often_they_are_sent() {
     let mut deltas = Deltas::default();
     let mut send = |second: u64, scale: i64, is_taken: bool| {
         let translated = translate(&delta(second, scale, 5.0), OPTIONS, &deltas);
-        let values: Vec<f64> = translated
-            .samples
-            .iter()
-            .map(|sample| sample.value)
-            .collect();
-        let native = translated
-            .samples
-            .iter()
+        let values: Vec<f64> = totals(&translated).map(|sample| sample.value).collect();
+        let native = totals(&translated)
             .find_map(|sample| sample.histogram().cloned())
             .map(|native| {
                 (
@@ -433,12 +433,8 @@ fn streams_of_deltas_end_begin_anew_and_are_forgotten() {
     let (mut deltas, begin) = (Deltas::default(), Instant::now());
     let value = |deltas: &mut Deltas, second: u64, bound: f64| {
         let translated = translate(&delta(second, 0, bound), OPTIONS, deltas);
+        let values: Vec<f64> = totals(&translated).map(|sample| sample.value).collect();
         deltas.commit(translated.additions);
-        let values: Vec<f64> = translated
-            .samples
-            .iter()
-            .map(|sample| sample.value)
-            .collect();
         (values[0], values[2])
     };
     assert_eq!(value(&mut deltas, 1, 5.0), (1.0, 1.0));

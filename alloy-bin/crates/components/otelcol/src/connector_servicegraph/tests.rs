@@ -7,10 +7,15 @@ use crate::test_tools::{decode, message};
 use alloy_formats::telemetry::Signal;
 use alloy_otlp_core::print_otlp;
 
+/// Returns a graph whose series lack the attribute for their writer.
 fn graph(text: &str) -> Graph {
+    graph_with(&format!("{text}\ninclude_collector_instance_id = false"))
+}
+
+fn graph_with(text: &str) -> Graph {
     let arguments: Arguments = decode(&format!("{text}\noutput {{ }}").replace("; ", "\n"))
         .unwrap_or_else(|error| panic!("{error}"));
-    Graph::new(arguments.settings, Instance::default(), 5)
+    Graph::new(arguments.settings, "me".to_owned(), 5)
 }
 
 /// Returns a message with a span of a service.
@@ -25,8 +30,14 @@ fn span(service: &str, fields: &str) -> OtlpBatch {
 const CALL: &str = r#""spanId":"0a0a0a0a0a0a0a0a","kind":3,"endTimeUnixNano":"3000000000""#;
 const ANSWER: &str = r#""spanId":"0b0b0b0b0b0b0b0b","parentSpanId":"0a0a0a0a0a0a0a0a","kind":2,"endTimeUnixNano":"1000000000","status":{"code":2}"#;
 
-/// Returns the texts and numbers of all data points of a metric.
+/// Returns the texts and numbers of the data points of a metric, without the zeros with which its series begin.
 fn values(graph: &Graph, metric: &str) -> Vec<String> {
+    let mut all = all_values(graph, metric);
+    all.retain(|point| !point.starts_with("0 "));
+    all
+}
+
+fn all_values(graph: &Graph, metric: &str) -> Vec<String> {
     let Some(batch) = graph.metrics(9) else {
         return Vec::new();
     };
@@ -80,6 +91,32 @@ fn the_spans_of_both_sides_are_one_request() {
         values(&graph, "traces_service_graph_request_client"),
         [format!("3 {pair}")]
     );
+}
+
+#[test]
+fn a_series_has_its_writer_and_begins_with_a_zero() {
+    let mut graph = graph_with("");
+    graph.add(&span("shop", CALL));
+    graph.add(&span("stock", ANSWER));
+    let points = |graph: &Graph| all_values(graph, "traces_service_graph_request_total");
+    assert_eq!(
+        points(&graph),
+        ["0 shop stock - true me", "1 shop stock - true me"]
+    );
+    graph.sent();
+    assert_eq!(points(&graph), ["1 shop stock - true me"]);
+}
+
+#[test]
+fn the_requests_of_a_busy_service_wait_for_their_other_side_also_over_a_restart() {
+    const REQUESTS: u64 = 5000;
+    let of = |number: u64, span: &str| span.replace("0a0a0a0a0a0a0a0a", &format!("{number:016x}"));
+    let (mut before, mut after) = (graph(""), graph(""));
+    (1..=REQUESTS).for_each(|number| before.add(&span("shop", &of(number, CALL))));
+    after.restore(&before.take_waiting()).expect("valid");
+    (1..=REQUESTS).for_each(|number| after.add(&span("stock", &of(number, ANSWER))));
+    assert_eq!((after.counts.edges, after.waiting()), (REQUESTS, 0));
+    assert!(before.take_waiting().is_empty() && after.restore(b"[{").is_err());
 }
 
 #[test]

@@ -13,17 +13,15 @@ const SPANS: &str = r#"{"resourceSpans":[
     {"name":"sell","kind":3,"startTimeUnixNano":"0","endTimeUnixNano":"20000000000","status":{"code":2},"traceState":"ot=th:c"}]}]},
   {"scopeSpans":[{"spans":[{"name":"nobody's"}]}]}]}"#;
 
-/// Returns the totals of the spans above, with these arguments.
+/// Returns the totals of the spans above, with these arguments and without the attribute for their writer.
 fn totals(text: &str) -> Totals {
+    totals_with(&format!("{text}\ninclude_collector_instance_id = false"))
+}
+
+fn totals_with(text: &str) -> Totals {
     let arguments: Arguments = decode(&format!("{text}\noutput {{ }}").replace("; ", "\n"))
         .unwrap_or_else(|error| panic!("{error}"));
-    let mut totals = Totals::new(
-        arguments.settings,
-        Instance {
-            id: "me".to_owned(),
-            is_member: false,
-        },
-    );
+    let mut totals = Totals::new(arguments.settings, "me".to_owned());
     totals.add(&message(Signal::Traces, SPANS), 7);
     totals
 }
@@ -67,7 +65,7 @@ const EXPLICIT: &str = "histogram {; explicit { buckets = [\"2ms\", \"10s\"] }; 
 #[test]
 fn spans_are_counted_and_measured_by_service_name_kind_and_status() {
     let mut totals = totals(EXPLICIT);
-    let first = totals.metrics(9).unwrap();
+    let first = totals.metrics(9_000_000).unwrap();
     // A new total begins with zero, because Prometheus sees only changes.
     let buy =
         "service.name shop span.name buy span.kind SPAN_KIND_SERVER status.code STATUS_CODE_UNSET";
@@ -75,10 +73,17 @@ fn spans_are_counted_and_measured_by_service_name_kind_and_status() {
         "service.name shop span.name sell span.kind SPAN_KIND_CLIENT status.code STATUS_CODE_ERROR";
     assert_eq!(
         points(&first, "traces.span.metrics.calls"),
-        [format!("7 0 {buy}"), format!("7 0 {sell}")]
+        [
+            format!("7 0 {buy}"),
+            format!("7 0 {sell}"),
+            format!("7 2 {buy}"),
+            format!("7 4 {sell}")
+        ]
     );
     // The sampled span stands for four.
     let durations = [
+        format!("7 0 0 0 0 {buy}"),
+        format!("7 0 0 0 0 {sell}"),
         format!("7 2 3 1 1 0 {buy}"),
         format!("7 4 80000 0 0 4 {sell}"),
     ];
@@ -113,12 +118,17 @@ fn dimensions_events_and_exemplars_are_added() {
          dimension {; glob = \"reg*\"; }; exclude_dimensions = [\"span.kind\", \"status.code\"]; \
          exemplars { enabled = true }; events {; enabled = true; dimension {; name = \"exception.type\"; }; }",
     );
-    let metrics = totals.metrics(9).unwrap();
+    let metrics = totals.metrics(9_000_000).unwrap();
+    let points = |metrics, name| {
+        let mut points = points(metrics, name);
+        points.retain(|point| !point.starts_with("7 0 "));
+        points
+    };
     let calls = points(&metrics, "traces.span.metrics.calls");
     let id = "01010101010101010101010101010101";
     assert_eq!(
         calls[0],
-        format!("7 0 service.name shop span.name buy region eu {id}")
+        format!("7 2 service.name shop span.name buy region eu {id}")
     );
     let durations = points(&metrics, "traces.span.metrics.duration");
     assert!(
@@ -129,7 +139,7 @@ fn dimensions_events_and_exemplars_are_added() {
     assert_eq!(
         events,
         [format!(
-            "7 0 service.name shop span.name buy region eu exception.type Sad {id}"
+            "7 1 service.name shop span.name buy region eu exception.type Sad {id}"
         )]
     );
 }
@@ -228,18 +238,21 @@ fn series_with_long_names_have_a_limit_in_bytes() {
 }
 
 #[test]
-fn the_last_message_has_the_totals_of_new_series() {
-    let mut totals = totals(EXPLICIT);
-    totals.end();
-    let calls = points(
-        &totals.metrics(9_000_000).unwrap(),
-        "traces.span.metrics.calls",
-    );
-    let counts = calls
-        .iter()
-        .filter(|point| point.contains(" buy "))
-        .map(|point| point.split(' ').any(|word| word == "2"));
-    assert_eq!(counts.collect::<Vec<_>>(), [false, true], "{calls:?}");
+fn series_have_their_writer_unless_it_is_left_out() {
+    for (more, expected) in [
+        ("", true),
+        ("include_collector_instance_id = false", false),
+        ("exclude_dimensions = [\"collector.instance.id\"]", false),
+    ] {
+        let metrics = totals_with(&format!("{EXPLICIT}{more}"))
+            .metrics(9)
+            .unwrap();
+        let calls = points(&metrics, "traces.span.metrics.calls");
+        let has_writer = calls
+            .iter()
+            .map(|point| point.ends_with("collector.instance.id me"));
+        assert_eq!(Vec::from_iter(has_writer), [expected; 4], "{calls:?}");
+    }
 }
 
 #[test]

@@ -73,6 +73,7 @@ async fn a_later_resource_waits_for_room_and_what_the_sender_repeats_counts_once
         now,
         gc_frequency: Duration::from_secs(1),
         sharing: Sharing::Alone,
+        has_instance: false,
     });
     *script.refuses.lock().unwrap() = true;
     let first = message(1);
@@ -102,8 +103,10 @@ async fn a_later_resource_waits_for_room_and_what_the_sender_repeats_counts_once
     assert!(tokio::join!(bridge.consume(&second), making_room).0.is_ok());
     let taken: Vec<(String, f64)> = std::mem::take(&mut script.taken.lock().unwrap());
     let expected = [
+        ("one", 0.0),
         ("one", 1.0),
         ("one", 1.0),
+        ("two", 0.0),
         ("two", 1.0),
         ("one", 2.0),
         ("two", 2.0),
@@ -161,6 +164,7 @@ async fn known_series_come_without_labels_unless_somebody_reads_them() {
         now,
         gc_frequency: Duration::from_secs(1),
         sharing: Sharing::Alone,
+        has_instance: false,
     });
     let send = async |values: std::ops::Range<u32>| {
         for value in values {
@@ -223,7 +227,8 @@ async fn a_resource_that_becomes_more_than_the_limit_of_one_conversion_is_conver
     let (bridge, batch) = (bridge_to(Vec::new()), of_points("histogram", &points));
     bridge.consume(&batch).await.unwrap();
     assert_eq!(batch.dropped.so_far(), (0, String::new()));
-    assert_eq!(bridge.samples.load(Ordering::Relaxed), 4000 * 18);
+    // Each series has its zero and its total.
+    assert_eq!(bridge.samples.load(Ordering::Relaxed), 4000 * 18 * 2);
 }
 
 #[tokio::test]
@@ -235,7 +240,10 @@ async fn a_delta_from_the_future_does_not_block_its_stream() {
         bridge.consume(&batch).await.unwrap();
         assert_eq!(batch.dropped.so_far().0, dropped);
     }
-    assert_eq!(*script.taken.lock().unwrap(), [(String::new(), 3.0)]);
+    assert_eq!(
+        *script.taken.lock().unwrap(),
+        [(String::new(), 0.0), (String::new(), 3.0)]
+    );
 }
 
 #[tokio::test]

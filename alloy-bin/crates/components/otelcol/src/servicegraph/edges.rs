@@ -3,6 +3,13 @@
 use std::collections::{HashMap, VecDeque};
 use std::time::{Duration, Instant};
 
+use alloy_system::internal::StateShare;
+
+/// The memory of a request without its texts: its places in the table and in the queue, each half empty, and its key twice.
+const EDGE_BYTES: usize = 768;
+/// The memory of a dimension without its texts.
+const DIMENSION_BYTES: usize = 96;
+
 /// The trace, and the span of the client.
 pub(super) type Key = (Vec<u8>, Vec<u8>);
 
@@ -29,6 +36,14 @@ impl Edge {
         !self.client.is_empty() && !self.server.is_empty()
     }
 
+    fn bytes(&self) -> usize {
+        let dimensions = self.dimensions.iter();
+        let dimensions = dimensions.map(|(name, value)| DIMENSION_BYTES + name.len() + value.len());
+        let names =
+            self.client.len() + self.server.len() + self.peer.as_ref().map_or(0, String::len);
+        EDGE_BYTES + names + dimensions.sum::<usize>()
+    }
+
     /// Adds what is known about the same request elsewhere.
     pub(super) fn join(&mut self, other: Edge) {
         if self.client.is_empty() {
@@ -51,11 +66,14 @@ impl Edge {
 }
 
 /// The requests, oldest first.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Edges {
     waiting: HashMap<Key, (Instant, Edge)>,
     /// The keys with their times. A request that is complete may still have an entry.
     order: VecDeque<(Instant, Key)>,
+    /// The memory of the waiting requests, which `memory` follows.
+    bytes: usize,
+    memory: StateShare,
 }
 
 /// The number of entries of complete requests that are always allowed, so that few requests cost no search.
@@ -66,7 +84,7 @@ const SPARE: usize = 1000;
 pub(super) enum Pairing {
     Complete(Edge),
     Waiting,
-    /// There are too many requests.
+    /// There are too many requests, or there is no memory for more.
     Dropped,
 }
 
@@ -83,22 +101,36 @@ impl Edges {
         now: Instant,
         change: impl FnOnce(&mut Edge),
     ) -> Pairing {
-        let known = self.waiting.remove(&key);
+        let known = self.remove(&key);
         let is_new = known.is_none();
         let (since, mut edge) = known.unwrap_or_else(|| (now, Edge::default()));
         change(&mut edge);
         if edge.is_complete() {
             return Pairing::Complete(edge);
         }
-        if is_new && self.waiting.len() >= most {
+        if is_new
+            && (self.waiting.len() >= most || self.bytes + edge.bytes() > self.memory.bytes_max())
+        {
             return Pairing::Dropped;
         }
         if is_new {
             self.order.push_back((now, key.clone()));
             self.forget_complete();
         }
+        self.set_bytes(self.bytes + edge.bytes());
         self.waiting.insert(key, (since, edge));
         Pairing::Waiting
+    }
+
+    fn remove(&mut self, key: &Key) -> Option<(Instant, Edge)> {
+        let (since, edge) = self.waiting.remove(key)?;
+        self.set_bytes(self.bytes - edge.bytes());
+        Some((since, edge))
+    }
+
+    fn set_bytes(&mut self, bytes: usize) {
+        self.bytes = bytes;
+        self.memory.set(bytes);
     }
 
     /// Removes the entries of complete requests when most entries are such.
@@ -116,7 +148,10 @@ impl Edges {
     /// Removes and returns the requests with these keys.
     pub(super) fn take(&mut self, is_wanted: impl Fn(&Key) -> bool) -> Vec<(Key, Edge)> {
         let taken = self.waiting.extract_if(|key, _| is_wanted(key));
-        taken.map(|(key, (_, edge))| (key, edge)).collect()
+        let taken: Vec<_> = taken.map(|(key, (_, edge))| (key, edge)).collect();
+        let freed: usize = taken.iter().map(|(_, edge)| edge.bytes()).sum();
+        self.set_bytes(self.bytes - freed);
+        taken
     }
 
     /// Removes the oldest request if it has waited for the whole time.
@@ -133,7 +168,7 @@ impl Edges {
                 .get(&key)
                 .is_some_and(|(begun, _)| *begun == since)
             {
-                let (_, edge) = self.waiting.remove(&key)?;
+                let (_, edge) = self.remove(&key)?;
                 return Some((key, edge));
             }
         }
@@ -144,6 +179,26 @@ impl Edges {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn requests_wait_only_as_far_as_there_is_memory_and_give_it_back() {
+        let (pool, now) = (
+            alloy_system::internal::StatePool::new(1 << 20),
+            Instant::now(),
+        );
+        let mut edges = Edges {
+            memory: pool.share(),
+            ..Edges::default()
+        };
+        for number in 0..100_u8 {
+            let key = (vec![number], Vec::new());
+            edges.update(key, 1000, now, |edge| edge.client = "a".repeat(100_000));
+        }
+        assert!((2..=10).contains(&edges.len()), "{}", edges.len());
+        assert_eq!(edges.take(|(trace, _)| trace == &[0]).len(), 1);
+        while edges.expire(Duration::ZERO, now).is_some() {}
+        assert_eq!(pool.used_bytes(), 0);
+    }
 
     #[test]
     fn complete_requests_take_no_room() {

@@ -8,7 +8,6 @@ use crate::spanmetrics::{
     ArrivalTime, Histogram, LONG_KEYS_BYTES_MAX, Owned, Room, Series, SeriesSize, Start, Table,
     excess,
 };
-use crate::summaries::Instance;
 use alloy_component::{Reason, discard};
 use alloy_formats::proto::otlp::span_kind::{CLIENT, CONSUMER, PRODUCER, SERVER};
 use alloy_formats::proto::otlp::status_code::ERROR;
@@ -21,7 +20,7 @@ use alloy_otlp_core::{
 const STORE_FULL: Reason = Reason::lost(
     "store_full",
     "spans are missing in the service graph, because too many requests wait for their other side",
-    "Raise `max_items` in the block `store`.",
+    "Raise `max_items` in the block `store`, or the memory limit (--memory.budget).",
 );
 
 /// The time after which a series without requests is forgotten.
@@ -34,7 +33,8 @@ const SERIES_PER_PAIR: usize = 3;
 /// The requests between services.
 pub(crate) struct Graph {
     pub(super) settings: Settings,
-    instance: Instance,
+    /// The value of `collector.instance.id`, if the series have it.
+    instance: Option<String>,
     since_ns: u64,
     pub(super) edges: Edges,
     totals: Table,
@@ -59,13 +59,13 @@ metrics! {
 }
 
 impl Graph {
-    pub(crate) fn new(settings: Settings, instance: Instance, since_ns: u64) -> Self {
+    pub(crate) fn new(settings: Settings, instance: String, since_ns: u64) -> Self {
         let table = Table::default;
         let (edges, counts) = (Edges::default(), GraphMetrics::default());
         let (totals, failed, of_servers, of_clients) = (table(), table(), table(), table());
         Graph {
+            instance: settings.has_instance.then_some(instance),
             settings,
-            instance,
             since_ns,
             edges,
             totals,
@@ -231,7 +231,7 @@ impl Graph {
                 key
             });
         let bytes = SERIES_PER_PAIR * self.series_size().of_one(key.len());
-        let instance = self.instance.of_member();
+        let instance = self.instance.as_deref();
         let is_short =
             excess(&key) == 0 || self.totals.long_bytes() + excess(&key) <= LONG_KEYS_BYTES_MAX;
         let has_room = self.totals.has(&key)
@@ -269,11 +269,7 @@ impl Graph {
             is_monotonic: true,
             is_delta: false,
         };
-        let start = if self.instance.is_member {
-            Start::Zero
-        } else {
-            Start::Value
-        };
+        let start = Start::Zero;
         let since = |_: &Vec<u8>, since_ns| since_ns;
         let metric = |name, points| NewMetric {
             name,

@@ -1,5 +1,7 @@
-//! Requests that wait for their other side move to the member that owns their trace. They are JSON between the members.
+//! Requests that wait for their other side move to the member that owns their trace. They are JSON between the members,
+//! and in the file that has them during a restart.
 
+use std::collections::BTreeMap;
 use std::time::Instant;
 
 use serde_json::{Value as Json, json};
@@ -8,35 +10,44 @@ use super::edges::{Edge, Key};
 use super::graph::Graph;
 use alloy_traces::{Moving, TraceId};
 
+/// The number of requests in a message, which then has about 1 MiB.
+const MESSAGE_EDGES_MAX: usize = 4000;
 /// All values of `connection`.
 const CONNECTIONS: [&str; 4] = ["", "messaging_system", "database", "virtual_node"];
 
 impl Graph {
-    /// Removes the requests that belong to other members, and returns them in a message for each member.
+    /// Removes the requests that belong to other members, and returns them in messages for these.
     pub(crate) fn take_moving(&mut self, owner: &dyn Fn(TraceId) -> Option<usize>) -> Vec<Moving> {
-        let mut messages: Vec<(usize, Vec<Json>)> = Vec::new();
-        for (key, edge) in self
-            .edges
-            .take(|(trace, _)| owner(TraceId::of(trace)).is_some())
-        {
-            let Some(member) = owner(TraceId::of(&key.0)) else {
-                continue;
-            };
-            let moved = to_json(&key, &edge);
-            match messages.iter_mut().find(|(known, _)| *known == member) {
-                Some((_, all)) => all.push(moved),
-                None => messages.push((member, vec![moved])),
+        let mut by_member: BTreeMap<usize, Vec<(Key, Edge)>> = BTreeMap::new();
+        let owner = |(trace, _): &Key| owner(TraceId::of(trace));
+        for (key, edge) in self.edges.take(|key| owner(key).is_some()) {
+            if let Some(member) = owner(&key) {
+                by_member.entry(member).or_default().push((key, edge));
             }
         }
-        let message = |(member, all)| {
-            let content = Json::from(all).to_string().into_bytes();
-            Moving {
+        let mut messages = Vec::new();
+        for (member, all) in by_member {
+            messages.extend(all.chunks(MESSAGE_EDGES_MAX).map(|some| Moving {
                 member,
-                content,
+                content: encode(some),
                 ..Moving::default()
-            }
-        };
-        messages.into_iter().map(message).collect()
+            }));
+        }
+        messages
+    }
+
+    /// Removes all requests, and returns them with one such message in each line.
+    pub(crate) fn take_waiting(&mut self) -> Vec<u8> {
+        let all = self.edges.take(|_| true);
+        let lines: Vec<_> = all.chunks(MESSAGE_EDGES_MAX).map(encode).collect();
+        lines.join(&b'\n')
+    }
+
+    /// Adds the requests that [`Graph::take_waiting`] has returned.
+    pub(crate) fn restore(&mut self, lines: &[u8]) -> Result<(), String> {
+        lines
+            .split(|byte| *byte == b'\n')
+            .try_for_each(|line| self.adopt(line))
     }
 
     /// Adds the requests of such a message.
@@ -51,6 +62,11 @@ impl Graph {
         }
         Ok(())
     }
+}
+
+fn encode(requests: &[(Key, Edge)]) -> Vec<u8> {
+    let all = requests.iter().map(|(key, edge)| to_json(key, edge));
+    Json::from_iter(all).to_string().into_bytes()
 }
 
 fn to_json((trace, span): &Key, edge: &Edge) -> Json {

@@ -3,7 +3,13 @@
 use std::time::Duration;
 
 use crate::spanmetrics::{BOUNDS_MS, Buckets};
+use crate::summaries::read_has_instance;
 use alloy_config::{Body, Decode};
+
+/// SDKs send their spans every 5 s, and spans for a member that has failed wait 4 s for their next owner.
+const EDGE_AGE_MAX_DEFAULT: Duration = Duration::from_secs(10);
+/// Room for 10,000 requests a second that wait for the whole time.
+const EDGES_MAX_DEFAULT: usize = 100_000;
 
 /// The settings of the metrics, and the time for which requests are remembered.
 #[derive(Debug, Clone, PartialEq)]
@@ -16,6 +22,8 @@ pub(crate) struct Settings {
     pub(super) peer_attributes: Vec<String>,
     pub(super) database_attributes: Vec<String>,
     pub(super) marks_virtual_nodes: bool,
+    /// True if the series have `collector.instance.id`.
+    pub(super) has_instance: bool,
     /// The interval at which requests without a second side are looked for.
     pub(crate) expiry_interval: Duration,
     /// The interval at which old series are looked for.
@@ -46,8 +54,8 @@ impl Decode for Settings {
             most => Buckets::Exponential(most),
         };
         let (edges_max, edge_age_max) = body.block_or_empty("store", |body| {
-            let most: usize = body.optional("max_items", 1000);
-            let age = positive(body, "ttl", Duration::from_secs(2));
+            let most: usize = body.optional("max_items", EDGES_MAX_DEFAULT);
+            let age = positive(body, "ttl", EDGE_AGE_MAX_DEFAULT);
             if most == 0 {
                 body.error_at("max_items", "must be above zero");
             }
@@ -68,6 +76,7 @@ impl Decode for Settings {
             peer_attributes: body.optional("virtual_node_peer_attributes", peers),
             database_attributes: body.optional("database_name_attributes", names(&["db.name"])),
             marks_virtual_nodes: body.optional("virtual_node_extra_label", false),
+            has_instance: read_has_instance(body),
             expiry_interval: positive(body, "store_expiration_loop", Duration::from_secs(2)),
             cleaning_interval: positive(body, "cache_loop", Duration::from_secs(60)),
             interval: body.optional("metrics_flush_interval", Duration::from_secs(60)),

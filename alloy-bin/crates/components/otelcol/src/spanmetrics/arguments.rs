@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::dimensions::{Dimension, Dimensions};
+use crate::summaries::read_has_instance;
 use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
 
 /// The settings of the metrics.
@@ -16,8 +17,8 @@ pub(crate) struct Settings {
     pub(super) event_dimensions: Option<Dimensions>,
     pub(super) excluded: Vec<String>,
     pub(super) scopes: Vec<String>,
-    /// `None` means that members of a cluster add `collector.instance.id`, and other agents do not.
-    pub(super) has_instance: Option<bool>,
+    /// True if the series have `collector.instance.id`.
+    pub(super) has_instance: bool,
     pub(super) namespace: String,
     pub(super) is_delta: bool,
     pub(super) buckets: Buckets,
@@ -135,7 +136,6 @@ impl Decode for Settings {
         if resources_max == 0 {
             body.error_at("resource_metrics_cache_size", "must be above zero");
         }
-        let has_instance = body.optional("include_collector_instance_id", false);
         Settings {
             dimensions: Dimensions::read(body, "dimension"),
             calls_dimensions: Dimensions::read(body, "calls_dimension"),
@@ -143,9 +143,7 @@ impl Decode for Settings {
             event_dimensions,
             excluded: body.optional("exclude_dimensions", Vec::new()),
             scopes: body.optional("include_instrumentation_scope", Vec::new()),
-            has_instance: body
-                .has("include_collector_instance_id")
-                .then_some(has_instance),
+            has_instance: read_has_instance(body),
             namespace: body.optional("namespace", "traces.span.metrics".to_owned()),
             is_delta: body
                 .optional("aggregation_temporality", Temporality { is_delta: false })

@@ -64,10 +64,10 @@ pub(crate) struct Table {
 /// The first data point of a new series.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Start {
-    /// The first data point has the first value.
+    /// The first data point has the first value. This is for deltas.
     Value,
-    /// The first data point is zero, and the first value follows a millisecond later. In a cluster, series begin
-    /// whenever a member joins or restarts, and `rate` would miss what they have counted until then.
+    /// The first data point is zero, and the first value follows a millisecond later. Otherwise `rate` would miss
+    /// what a series has counted before its first data point.
     Zero,
 }
 
@@ -227,15 +227,6 @@ impl Series {
     /// Returns the count.
     pub(crate) fn total(&self) -> NewValue {
         NewValue::Int(i64::try_from(self.count).unwrap_or(i64::MAX))
-    }
-
-    /// Returns the count, or zero if the series is new: Prometheus sees only changes of a value.
-    pub(crate) fn total_unless_new(&self) -> NewValue {
-        if self.is_new {
-            NewValue::Int(0)
-        } else {
-            self.total()
-        }
     }
 
     /// Adds an example if there is room for one.

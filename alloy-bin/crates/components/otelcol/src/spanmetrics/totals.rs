@@ -8,12 +8,11 @@ use super::dimensions::{Dimensions, SERVICE_NAME, SPAN_KIND, SPAN_NAME, STATUS_C
 use super::histogram::Histogram;
 use super::room::{Room, SeriesSize};
 use super::series::{
-    ArrivalTime, Example, INSTANCE, Key, LONG_KEYS_BYTES_MAX, OVERFLOW, Owned, Series, Start,
-    Table, excess, overflow,
+    ArrivalTime, Example, INSTANCE, Key, LONG_KEYS_BYTES_MAX, OVERFLOW, Owned, Start, Table,
+    excess, overflow,
 };
 use crate::matching::span_kind_name;
 use crate::sampling::TraceState;
-use crate::summaries::Instance;
 use alloy_formats::telemetry::{OtlpBatch, random};
 use alloy_otlp_core::{
     AnyValue, Attributes, MetricKind, NewMetric, NewResource, NewScope, OtlpItem,
@@ -32,7 +31,6 @@ pub(crate) struct Totals {
     settings: Settings,
     /// The value of `collector.instance.id`, if the series have it.
     instance: Option<String>,
-    start: Start,
     resources: HashMap<String, Resource>,
     series: usize,
     /// The bytes that count for [`LONG_KEYS_BYTES_MAX`].
@@ -58,31 +56,18 @@ struct Span<'s, 'i, 'b> {
 }
 
 impl Totals {
-    pub(crate) fn new(settings: Settings, instance: Instance) -> Self {
-        let has_instance = settings.has_instance.unwrap_or(instance.is_member)
-            && !settings.excluded.iter().any(|name| name == INSTANCE);
-        let start = if instance.is_member && !settings.is_delta {
-            Start::Zero
-        } else {
-            Start::Value
-        };
-        let instance = has_instance.then_some(instance.id);
+    pub(crate) fn new(settings: Settings, instance: String) -> Self {
+        let has_instance =
+            settings.has_instance && !settings.excluded.iter().any(|name| name == INSTANCE);
+        let instance = has_instance.then_some(instance);
         Totals {
             settings,
             instance,
-            start,
             resources: HashMap::new(),
             series: 0,
             long_bytes: 0,
             room: Room::default(),
             times: HashMap::new(),
-        }
-    }
-
-    /// Prepares the last message: new series get their totals right after their zeros.
-    pub(crate) fn end(&mut self) {
-        if !self.settings.is_delta {
-            self.start = Start::Zero;
         }
     }
 
@@ -245,16 +230,11 @@ impl Totals {
             is_monotonic: true,
             is_delta,
         };
-        let start = self.start;
-        let total = if is_delta || start == Start::Zero {
-            Series::total
-        } else {
-            Series::total_unless_new
-        };
+        let start = if is_delta { Start::Value } else { Start::Zero };
         let resources = self.resources.values().map(|resource| {
             let calls = resource
                 .calls
-                .points(time_ns, start, since, |series| Some(total(series)));
+                .points(time_ns, start, since, |series| Some(series.total()));
             let durations = resource.durations.points(time_ns, start, since, |series| {
                 series
                     .histogram
@@ -263,7 +243,7 @@ impl Totals {
             });
             let events = resource
                 .events
-                .points(time_ns, start, since, |series| Some(total(series)));
+                .points(time_ns, start, since, |series| Some(series.total()));
             let metrics = [
                 metric(0, "", sum, calls),
                 metric(

@@ -20,7 +20,8 @@ pub(crate) struct Settings {
     /// True if the limit for all traces is not set, and follows the memory.
     pub(crate) follows_memory: bool,
     pub(crate) policies: Vec<Policy>,
-    pub(crate) sharing: Sharing,
+    /// `None` means that there is no block `clustering`.
+    pub(crate) sharing: Option<Sharing>,
     /// True if senders wait while there is no room. Otherwise, the oldest traces are decided early.
     pub(crate) blocks: bool,
     /// True if traces under decision are dropped when the component stops.
@@ -82,7 +83,7 @@ impl Decode for Settings {
             follows_memory: set_bytes_max.is_none(),
             blocks: body.optional("block_on_overflow", false),
             drops_pending: body.optional("drop_pending_traces_on_shutdown", false),
-            sharing: body.block("clustering").unwrap_or_default(),
+            sharing: Sharing::read_for_pushes(body),
             policies: policies::read(body),
         }
     }

@@ -160,6 +160,7 @@ impl TraceBuffer {
         let mut memory = follows_memory.then(StateShare::default);
         let (now, mut replay) = (Instant::now(), Replay::default());
         let directory = context.storage.join("wal").join("undecided");
+        let sharing = context.ownership.sharing_by_default(sharing);
         if sharing == Sharing::Clustered && directory.exists() {
             // All members may have stopped. Then each log can have a part of any trace, and the others may start later.
             sampler.handle_failure(now, Box::new(|_| true));

@@ -1,10 +1,13 @@
 //! The arguments of the `prometheus.receive_http` block.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use alloy_component::MetricsReceiver;
+use super::sharing::Forwarder;
+use alloy_component::{MetricsReceiver, OneWriter};
 use alloy_config::{Body, Decode, ignore_with_warning, only};
 use alloy_formats::RemoteWriteVersion;
+use alloy_ownership::Sharing;
 use alloy_server::{HttpBlock, Listen, PortBlock};
 
 /// The arguments of the block.
@@ -23,6 +26,10 @@ pub struct Arguments {
     pub accepted: Vec<RemoteWriteVersion>,
     /// True if metadata is forwarded, too.
     pub with_metadata: bool,
+    /// Tells whether members pass series to their owners.
+    pub sharing: Sharing,
+    /// The way to these owners. The component sets it.
+    pub(super) shared: Option<Arc<OneWriter<Forwarder>>>,
 }
 
 /// The versions with the names that the configuration and senders use.
@@ -71,6 +78,8 @@ impl Decode for Arguments {
             write,
             accepted,
             with_metadata: body.optional("append_metadata", false),
+            sharing: Sharing::read_for_pushes(body).unwrap_or(Sharing::Clustered),
+            shared: None,
         }
     }
 }

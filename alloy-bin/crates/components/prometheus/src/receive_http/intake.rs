@@ -10,12 +10,13 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
 use super::arguments::{Arguments, MESSAGES};
+use super::sharing::{Batches, Forwarder};
 use crate::future_samples::Timely;
-use alloy_component::Fanout;
+use alloy_component::{Fanout, LocalWriter as _, OneWriter};
 use alloy_formats::telemetry::{SampleBatch, metrics};
 use alloy_formats::{RemoteWriteError, RemoteWriteVersion, Written, read_remote_write};
 use alloy_server::{Intake, Push, PushApi, PushConfig, Refusal, RequestLimits, push_route};
-use alloy_system::memory::Reservation;
+use alloy_system::memory::{Reservation, Shortage};
 use alloy_system::{Reason, discard};
 
 /// The maximum size of a body, before and after decompression. Prometheus sends requests of less
@@ -33,7 +34,7 @@ const INVALID_EXEMPLAR: Reason = Reason::lost(
 metrics! {
     /// The API of Prometheus remote write.
     #[derive(Default)]
-    pub struct RemoteWriteApi {
+    pub(super) struct RemoteWriteApi {
         /// Samples that the receivers have accepted.
         samples: AtomicU64 = counter("prometheus_forwarded_samples_total"),
         /// Bytes of bodies as they came.
@@ -44,10 +45,11 @@ metrics! {
 }
 
 /// The settings that result from the arguments.
-pub struct Settings {
+pub(super) struct Settings {
     next: Fanout<SampleBatch>,
     accepted: Vec<RemoteWriteVersion>,
     with_metadata: bool,
+    shared: Option<Arc<OneWriter<Forwarder>>>,
 }
 
 impl PushApi for RemoteWriteApi {
@@ -65,11 +67,14 @@ impl PushApi for RemoteWriteApi {
             write,
             accepted,
             with_metadata,
+            shared,
+            ..
         } = arguments;
         let settings = Settings {
             next: Fanout::new(forward_to),
             accepted,
             with_metadata,
+            shared,
         };
         PushConfig::new(
             listen,
@@ -88,16 +93,23 @@ async fn take(push: Arc<Push<RemoteWriteApi>>, request: Request) -> Result<Respo
     let (head, body) = request.into_parts();
     let version = version(&head.headers, &push.settings().accepted)?;
     let (push, api) = (&*push, push.api());
+    let shared = push.settings().shared.as_deref();
+    let shared = shared.and_then(|shared| Some((shared, shared.local().lanes()?)));
+    let lanes = shared.as_ref().map_or(push.lanes(), |(_, lanes)| lanes);
     let forward = |mut written: Written, bytes: usize| async move {
         let left_out = leave_out_future_samples(&mut written);
         api.bytes.fetch_add(bytes as u64, Relaxed);
-        let batches = written
-            .batches
-            .iter()
-            .map(|batch| (batch.lane(), batch.len(), batch))
-            .collect();
-        push.forward(&push.settings().next, batches, &api.samples)
-            .await?;
+        let batches = std::mem::take(&mut written.batches);
+        match shared {
+            Some((shared, _)) => forward_to_owners(push, shared, batches).await?,
+            None => {
+                let batches = batches
+                    .iter()
+                    .map(|batch| (batch.lane(), batch.len(), batch));
+                push.forward(&push.settings().next, batches.collect(), &api.samples)
+                    .await?;
+            }
+        }
         left_out.iter().for_each(Timely::discard);
         if written.lost_exemplars > 0 {
             api.lost_exemplars
@@ -112,10 +124,27 @@ async fn take(push: Arc<Push<RemoteWriteApi>>, request: Request) -> Result<Respo
     };
     push.take(
         body,
-        |body, memory| read(push, &body, version, memory),
+        |body, memory| read(push, &body, version, lanes, memory),
         forward,
     )
     .await
+}
+
+async fn forward_to_owners(
+    push: &Push<RemoteWriteApi>,
+    shared: &OneWriter<Forwarder>,
+    batches: Vec<SampleBatch>,
+) -> Result<(), Refusal> {
+    let batches = Batches::from_iter(batches);
+    shared
+        .pass_on(&batches)
+        .await
+        .map_err(|error| push.refused(&error))?;
+    push.api()
+        .samples
+        .fetch_add(Forwarder::items(&batches), Relaxed);
+    push.accepted();
+    Ok(())
 }
 
 /// Removes the samples from the future here already, so that their sender learns of it.
@@ -212,19 +241,24 @@ fn read(
     push: &Push<RemoteWriteApi>,
     body: &[u8],
     version: RemoteWriteVersion,
+    lanes: &[u64],
     memory: &mut Reservation,
 ) -> Result<Written, Refusal> {
     let plain = push.limits().unpack_snappy(body, memory)?;
+    let with_metadata = push.settings().with_metadata;
+    let read = |bytes_max| read_remote_write(&plain, version, with_metadata, lanes, bytes_max);
+    read_within(memory, plain.len(), read)?.map_err(|error| Refusal::malformed(error.to_string()))
+}
+
+/// Reads a request of this size with the memory that its samples need. `read` gets the limit for its batches.
+pub(super) fn read_within(
+    memory: &mut Reservation,
+    plain_bytes: usize,
+    read: impl Fn(usize) -> Result<Written, RemoteWriteError>,
+) -> Result<Result<Written, RemoteWriteError>, Shortage> {
     // With one sample for each series, the batches count twice the size of a request of version 1.0.
-    let written = memory.add_enough(3 * plain.len() * COPIES, |bytes| {
-        Some(read_remote_write(
-            &plain,
-            version,
-            push.settings().with_metadata,
-            push.lanes(),
-            bytes / COPIES,
-        ))
-        .filter(|written| !matches!(written, Err(RemoteWriteError::TooLarge(_))))
-    })?;
-    written.map_err(|error| Refusal::malformed(error.to_string()))
+    memory.add_enough(3 * plain_bytes * COPIES, |bytes| {
+        Some(read(bytes / COPIES))
+            .filter(|written| !matches!(written, Err(RemoteWriteError::TooLarge(_))))
+    })
 }

@@ -64,7 +64,7 @@ impl Consumer<SampleBatch> for Taker {
 struct Api {
     taker: Arc<Taker>,
     health: Health,
-    component: ReceiveHttp,
+    component: PushReceiver<RemoteWriteApi>,
 }
 
 impl Api {
@@ -79,7 +79,7 @@ impl Api {
         let mut arguments = arguments(inside).unwrap_or_else(|error| panic!("{error}"));
         arguments.forward_to = vec![taker.clone() as MetricsReceiver];
         let health = Health::default();
-        let component = ReceiveHttp::new(
+        let component = PushReceiver::new(
             arguments,
             "prometheus.receive_http.a".into(),
             health.clone(),

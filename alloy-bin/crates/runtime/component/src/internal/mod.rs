@@ -7,10 +7,8 @@
 //! | `packed_target.rs` | the targets of files and other polled lists, in little memory |
 //! | `pairs.rs` | functions for the borrowed labels of a target |
 //! | `series_path.rs` | the rules between a receiver of metrics and an endpoint |
-//! | `cluster_name.rs` | the name of the cluster |
 //! | `long_work.rs` | computations that must not delay other tasks |
 
-mod cluster_name;
 mod derived;
 mod long_work;
 mod packed_target;
@@ -22,7 +20,6 @@ pub use crate::files::globs::{file_target, file_value};
 pub use crate::files::matches::{Matches, Scope};
 pub use crate::files::notices::{note_no_instance, note_no_watch};
 pub use alloy_config::internal::{Pairs, Texts};
-pub use cluster_name::ClusterName;
 pub use derived::Derived;
 pub use long_work::{long_work, release_cache_after_long_work};
 pub use packed_target::replace_targets;

@@ -36,6 +36,11 @@ impl SeriesPath {
         !self.rules.is_empty()
     }
 
+    /// Returns the labels that series get at the endpoint.
+    pub fn external_labels(&self) -> &Labels {
+        &self.external_labels
+    }
+
     /// Returns the label whose value is the tenant of a series at the endpoint.
     pub fn tenant_label(&self) -> Option<&str> {
         self.tenant_label.as_deref()

@@ -12,13 +12,42 @@ pub enum Sharing {
     Clustered,
 }
 
-/// Decodes the `clustering` block.
+impl Sharing {
+    /// Reads the block of a component to which data is pushed. Agents that only hand over follow it, too. `None` means that
+    /// there is no block.
+    pub fn read_for_pushes(body: &mut Body<'_>) -> Option<Self> {
+        body.block("clustering").map(|AsWritten(sharing)| sharing)
+    }
+
+    /// Reads the argument `enabled` of the block.
+    pub fn as_written(block: &mut Body<'_>) -> Self {
+        match block.required("enabled") {
+            true => Sharing::Clustered,
+            false => Sharing::Alone,
+        }
+    }
+
+    /// Returns the sharing of a component that collects data. In agents that only hand over, its block has no effect.
+    #[must_use]
+    pub fn for_sources(self, block: &Body<'_>) -> Self {
+        match block.is_turned_off("clustering") {
+            true => Sharing::Alone,
+            false => self,
+        }
+    }
+}
+
+/// Decodes the block of a component that collects data.
 impl Decode for Sharing {
     fn decode(body: &mut Body<'_>) -> Self {
-        if body.required("enabled") && !body.is_turned_off("clustering") {
-            Sharing::Clustered
-        } else {
-            Sharing::Alone
-        }
+        Sharing::as_written(body).for_sources(body)
+    }
+}
+
+struct AsWritten(Sharing);
+
+impl Decode for AsWritten {
+    fn decode(body: &mut Body<'_>) -> Self {
+        AsWritten(Sharing::as_written(body))
     }
 }

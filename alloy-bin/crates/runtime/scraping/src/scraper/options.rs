@@ -304,6 +304,8 @@ fn policy(body: &mut Body<'_>, wants_protobuf: bool) -> Policy {
 pub struct Clustering {
     /// Tells whether the members of the cluster share the targets.
     pub sharing: Sharing,
+    /// True if the block says `enabled = false`.
+    pub is_declined: bool,
     /// Labels that do not influence the choice of the owner.
     pub excluded_labels: Vec<String>,
     /// True if this member tries to scrape targets that their owner cannot reach.
@@ -312,7 +314,8 @@ pub struct Clustering {
 
 impl Decode for Clustering {
     fn decode(body: &mut Body<'_>) -> Self {
-        let sharing = Sharing::decode(body);
+        let written = Sharing::as_written(body);
+        let sharing = written.for_sources(body);
         let falls_back = body.optional("fallback", false) && !body.is_turned_off("clustering");
         if falls_back && sharing == Sharing::Alone {
             body.error_at(
@@ -322,6 +325,7 @@ impl Decode for Clustering {
         }
         Clustering {
             sharing,
+            is_declined: written == Sharing::Alone,
             excluded_labels: body.optional("excluded_labels", Vec::new()),
             falls_back,
         }

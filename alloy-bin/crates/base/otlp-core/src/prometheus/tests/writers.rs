@@ -1,5 +1,6 @@
 //! Deltas of one stream that different members add up.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use crate::{Deltas, PrometheusOptions, Resource, Writer, otlp_from_json};
@@ -95,11 +96,88 @@ fn a_total_starts_at_zero_again_if_another_member_may_have_written_since_its_las
 }
 
 #[test]
-fn a_single_agent_writes_no_zeros() {
+fn a_single_agent_writes_a_zero_only_where_a_total_begins() {
     for kind in KINDS {
         let (mut deltas, single) = (Deltas::default(), (Writer::Single, Instant::now()));
-        assert_eq!(add(&mut deltas, kind, (0, 1), single), [(1000, 3)]);
+        assert_eq!(
+            add(&mut deltas, kind, (0, 1), single),
+            [(999, 0), (1000, 3)]
+        );
+        assert_eq!(
+            add(&mut deltas, kind, (0, 1), single),
+            [(1000, 3)],
+            "it is repeated"
+        );
         assert_eq!(add(&mut deltas, kind, (5, 6), single), [(6000, 6)]);
+        deltas.forget(single.1 + Duration::from_secs(2), Duration::from_secs(1));
+        assert_eq!(
+            add(&mut deltas, kind, (6, 7), single),
+            [(6999, 0), (7000, 3)]
+        );
+    }
+}
+
+#[test]
+fn a_histogram_with_other_bounds_begins_with_a_zero() {
+    let (mut deltas, single) = (Deltas::default(), (Writer::Single, Instant::now()));
+    let (metric, point, series) = KINDS[1];
+    add(&mut deltas, KINDS[1], (0, 1), single);
+    let other = (metric, &*point.replace("[1]", "[2]"), series);
+    assert_eq!(
+        add(&mut deltas, other, (1, 2), single),
+        [(1999, 0), (2000, 3)]
+    );
+}
+
+/// Adds a point at this second, and returns the values of the writer's label in its samples.
+fn writers(
+    deltas: &mut Deltas,
+    (metric, point): (&str, &str),
+    temporality: u8,
+    second: u64,
+) -> BTreeSet<String> {
+    let text = format!(
+        r#"{{"resourceMetrics":[{{"scopeMetrics":[{{"metrics":[{{"name":"m",{metric}"aggregationTemporality":{temporality},
+        "dataPoints":[{{"timeUnixNano":"{second}000000000",{point}}}]}}}}]}}]}}]}}"#
+    );
+    let body = otlp_from_json(Signal::Metrics, text.as_bytes(), 1 << 20)
+        .expect("valid")
+        .body;
+    let resource = Resource::all(&body).next().expect("a resource");
+    let translated = resource.translate(OPTIONS, deltas, Instant::now());
+    deltas.commit(translated.additions);
+    let labels = translated
+        .samples
+        .iter()
+        .map(|sample| sample.labels.get("collector_instance_id"));
+    labels
+        .map(|value| value.unwrap_or("none").to_owned())
+        .collect()
+}
+
+#[test]
+fn totals_have_their_writer_and_never_continue_a_series_with_a_point_of_the_last_run() {
+    const DELTA: u8 = 1;
+    const CUMULATIVE: u8 = 2;
+    let upstream =
+        r#""attributes":[{"key":"collector.instance.id","value":{"stringValue":"up"}}],"#;
+    for (metric, point, _) in KINDS {
+        for (attributes, temporality, first_second, expected) in [
+            ("", DELTA, 11, "me"),
+            ("", DELTA, 9, "me@10000"),
+            (upstream, DELTA, 11, "up;me"),
+            ("", CUMULATIVE, 11, "none"),
+            (upstream, CUMULATIVE, 11, "up"),
+        ] {
+            let (mut deltas, point) = (Deltas::default(), format!("{attributes}{point}"));
+            deltas.label_with("me".to_owned(), 10_000_000_000);
+            for second in [first_second, 12] {
+                let found = writers(&mut deltas, (metric, &point), temporality, second);
+                assert_eq!(Vec::from_iter(found), [expected], "{metric} at {second}");
+            }
+        }
+        let found = writers(&mut Deltas::default(), (metric, point), DELTA, 11);
+        assert_eq!(Vec::from_iter(found), ["none"]);
     }
 }
 

@@ -30,13 +30,13 @@ impl Member {
         let script = Arc::new(Script::default());
         let mut arguments: Arguments = crate::test_tools::decode("forward_to = []").expect("valid");
         arguments.now.next = Fanout::new(vec![script.clone() as MetricsReceiver]);
-        let shared = Shared::new(
+        let shared = Arc::new(Shared(OneWriter::new(
             &joined.ownership,
             "component".into(),
             Arc::new(Bridge::new(arguments)),
-        );
+        )));
         let (following, stop) = (shared.clone(), stop.clone());
-        tokio::spawn(async move { following.follow(&stop).await });
+        tokio::spawn(async move { following.0.follow(&stop).await });
         joined.ownership.activate().await;
         Member {
             ownership: joined.ownership,
@@ -133,7 +133,7 @@ async fn a_resource_counts_as_moved_only_on_the_other_member_and_just_after_a_ch
     assert_eq!(parts.len(), 2);
     for (_, part) in &parts {
         let count = |now| {
-            let has_moved = |member: &&Member| member.shared.has_moved(part, now);
+            let has_moved = |member: &&Member| member.shared.0.has_moved(part, now);
             members.iter().filter(has_moved).count()
         };
         assert_eq!([before, later].map(count), [1, 0]);

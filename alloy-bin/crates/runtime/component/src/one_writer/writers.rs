@@ -12,11 +12,9 @@ use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
 
-use alloy_otlp_core::Writer;
-
 /// The time after a change in which members may disagree about the owners.
 const SETTLING: Duration = Duration::from_secs(5);
-/// The time for which a member whose receivers have refused samples leaves its resources to others.
+/// The time for which a member whose receivers have refused samples leaves its series to others.
 const REFUSING: Duration = Duration::from_secs(30);
 /// A pause between two ticks after which other members may have taken this one for dead.
 const STALL: Duration = Duration::from_millis(1500);
@@ -24,7 +22,7 @@ const STALL: Duration = Duration::from_millis(1500);
 /// The number of the next status. It belongs to the process, so that it also grows when a component is built again.
 static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
 
-/// Tells whether a member can write. The members with the best ability own the resources.
+/// Tells whether a member can write. The members with the best ability own the series.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Ability {
     /// The component has stopped.
@@ -63,7 +61,7 @@ pub(super) struct Writers {
     has_older_member: bool,
     refused: Option<Instant>,
     ticked: Instant,
-    /// The time of the last change that may have moved resources, and the number of such changes.
+    /// The time of the last change that may have moved series, and the number of such changes.
     changed: Instant,
     changes: u64,
 }
@@ -116,7 +114,7 @@ impl Writers {
         self.own
     }
 
-    /// Returns a number that grows whenever resources may have moved.
+    /// Returns a number that grows whenever series may have moved.
     pub(super) fn changes(&self) -> u64 {
         self.changes
     }
@@ -187,7 +185,7 @@ impl Writers {
         }
     }
 
-    /// Handles that a member has not taken a resource: its status may have changed.
+    /// Handles that a member has not taken data: its status may have changed.
     pub(super) fn ask_again(&mut self, name: &str) {
         if let Some(peer) = self.peers.get_mut(name) {
             peer.notified = None;
@@ -239,7 +237,7 @@ impl Writers {
         true
     }
 
-    /// Returns the members that share the resources: those with this member's destination and the best ability.
+    /// Returns the members that share the series: those with this member's destination and the best ability.
     pub(super) fn owners(&self) -> Vec<&str> {
         let peers = self
             .peers
@@ -270,14 +268,10 @@ impl Writers {
         now < self.changed + SETTLING
     }
 
-    /// Tells whether other members may write the series that this one writes. Two destinations may lead to the same
-    /// series, for example while a new relabelling rule is rolled out.
-    pub(super) fn writer(&self) -> Writer {
-        if self.has_older_member || self.different() > 0 {
-            Writer::OneOfSeveral
-        } else {
-            Writer::SingleSince(self.changed + SETTLING)
-        }
+    /// Returns the time from which no other member writes the series of this one, or `None` if one may do so at any time. Two
+    /// destinations may lead to the same series, for example while a new relabelling rule is rolled out.
+    pub(super) fn sole_since(&self) -> Option<Instant> {
+        (!self.has_older_member && self.different() == 0).then_some(self.changed + SETTLING)
     }
 
     fn set_own(&mut self, destination: u64, ability: Ability, now: Instant) {
@@ -347,15 +341,15 @@ mod tests {
         let start = Instant::now();
         let mut writers = Writers::new("me".to_owned(), 7, start);
         assert_eq!(writers.handle_tick(start + STALL), None);
-        assert_eq!(writers.writer(), Writer::SingleSince(start + SETTLING));
+        assert_eq!(writers.sole_since(), Some(start + SETTLING));
         let now = start + 3 * STALL;
         assert_eq!(writers.handle_tick(now), Some(now + SETTLING));
-        assert_eq!(writers.writer(), Writer::SingleSince(now + SETTLING));
+        assert_eq!(writers.sole_since(), Some(now + SETTLING));
         writers.set_members(&[], 1, now);
-        assert_eq!(writers.writer(), Writer::OneOfSeveral);
+        assert_eq!(writers.sole_since(), None);
         writers.set_members(&[("other", 1)], 1, now);
-        assert_eq!(writers.writer(), Writer::SingleSince(now + SETTLING));
+        assert_eq!(writers.sole_since(), Some(now + SETTLING));
         writers.handle_status("other", Status::new(8, Ability::Writing), now);
-        assert_eq!(writers.writer(), Writer::OneOfSeveral);
+        assert_eq!(writers.sole_since(), None);
     }
 }
