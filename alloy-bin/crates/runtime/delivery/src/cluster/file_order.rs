@@ -29,6 +29,8 @@ pub(crate) struct FileOrder {
     files: Mutex<Files>,
     /// The last time at which a record has waited long for other members.
     waited_at: Mutex<Option<Instant>>,
+    /// The last time at which a record has waited for an earlier one of its file.
+    held_at: Mutex<Option<Instant>>,
 }
 
 /// The records of each file that are read and not reported as delivered. The window of the log limits their number.
@@ -57,6 +59,7 @@ impl FileOrder {
             endpoint_log,
             files: Mutex::default(),
             waited_at: Mutex::default(),
+            held_at: Mutex::default(),
         }
     }
 
@@ -71,8 +74,9 @@ impl FileOrder {
     }
 
     /// Returns the tenants whose records will soon stop those of another tenant in the same file, each with true if they
-    /// do already.
+    /// do already. A member that is alone announces nothing, so its records do not wait.
     pub(crate) fn in_the_way(&self) -> Vec<(Tenant, bool)> {
+        let is_held = lock(&self.held_at).is_some_and(|at| at.elapsed() < LONG_WAIT);
         let in_the_way = |records: &VecDeque<(Position, Origin, Tenant)>| {
             let (.., first) = records.front()?;
             let pairs = records.iter().zip(records.iter().skip(1));
@@ -80,7 +84,7 @@ impl FileOrder {
             let later = later.take(BATCHES_MAX).count();
             let has_other = || records.iter().any(|(.., tenant)| tenant != first);
             (later >= BATCHES_MAX / 4 * 3 && has_other())
-                .then(|| (first.clone(), later == BATCHES_MAX))
+                .then(|| (first.clone(), is_held && later == BATCHES_MAX))
         };
         lock(&self.files).values().filter_map(in_the_way).collect()
     }
@@ -99,6 +103,7 @@ impl FileOrder {
             if let Some(clear) = self.clearance.try_clear(origin) {
                 return clear;
             }
+            *lock(&self.held_at) = Some(Instant::now());
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }

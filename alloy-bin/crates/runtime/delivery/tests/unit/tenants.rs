@@ -235,3 +235,64 @@ async fn a_record_never_goes_out_without_the_header_of_its_tenant() {
     assert_eq!(tenants, ["bern", "zürich"]);
     assert_eq!(count(&outbox.figures().rejected_items), 2);
 }
+
+/// Clears the batches of a file below this number, as if the others could not be announced.
+#[derive(Debug)]
+struct Announced(u64);
+
+#[async_trait]
+impl Clearance for Announced {
+    fn accepted(&self, _: &Origin) {}
+
+    fn withdrawn(&self, _: &Origin) {}
+
+    fn waits(&self, _: &Origin) {}
+
+    fn try_clear(&self, origin: &Origin) -> Option<Clear> {
+        (origin.sequence < self.0).then_some(Clear::Send)
+    }
+
+    async fn clear(&self, _: &Origin) -> Clear {
+        Clear::Send
+    }
+
+    fn delivered(&self, _: &Origin) {}
+}
+
+#[tokio::test]
+async fn a_slow_tenant_of_a_shared_file_is_named_only_if_the_others_wait_for_it() {
+    for (announced, is_named) in [(256, true), (u64::MAX, false)] {
+        let (mut world, store) = world().await;
+        world.options.clearance = Some(Arc::new(Announced(announced)));
+        world.options.batching.deadline = Duration::ZERO;
+        world.options.tenant_patience = LONG;
+        store.refuse(|sample| (sample.tenant == "limited").then_some((429, "")));
+        let outbox = world.open().await;
+        let batch = |sequence: u64| {
+            let origin = Some(Origin {
+                component: "files".into(),
+                key: 1,
+                tenure: 1,
+                sequence,
+                base_ns: sequence as i64,
+                batch: Bytes::from_static(b"batch"),
+            });
+            let piece = record("test", 7, sequence as i64);
+            let tenant = if sequence == 0 { "limited" } else { "quiet" };
+            of(tenant, Piece { origin, ..piece })
+        };
+        let pieces: Vec<Piece> = (0..300).map(batch).collect();
+        outbox.accept(&pieces).await.unwrap();
+        let sending = send(&outbox);
+        let named = async || outbox.sender.endpoint_status().first_tenant();
+        if is_named {
+            assert_eq!(eventually("the others wait", named).await, "limited");
+        } else {
+            store.has(299).await;
+            // The reader checks the tenants several times meanwhile.
+            tokio::time::sleep(Duration::from_secs(3)).await;
+            assert_eq!(named().await, None);
+        }
+        sending.crash().await;
+    }
+}
