@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::print;
 use super::table::table;
-use crate::config::{decode_statements, stdlib};
+use crate::config::{ShownUrl, decode_statements, stdlib};
 use crate::http_client::{HttpClient, HttpClientOptions, escape, parse_url, read};
 use crate::syntax::{Sources, Span, parse};
 
@@ -199,8 +199,8 @@ impl Agent {
 }
 
 fn ask(agent: &Agent, method: Method, path: &str, patience: Duration) -> anyhow::Result<Bytes> {
-    let base = &agent.url;
-    let url = format!("{}{path}", base.trim_end_matches('/'));
+    let base = ShownUrl(&agent.url);
+    let url = format!("{}{path}", agent.url.trim_end_matches('/'));
     let uri = parse_url(&url).map_err(|error| anyhow::anyhow!("--url={base}: {error}"))?;
     let mut options = options(agent.http_config_file.as_deref())?;
     if agent.insecure_skip_verify {

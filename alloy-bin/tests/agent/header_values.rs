@@ -99,3 +99,29 @@ fn validate_refuses_a_control_character() {
         assert!(!loads(block, line_break), "{block}");
     }
 }
+
+#[test]
+fn no_command_shows_a_value_that_is_written_into_a_name_or_an_address() {
+    let said = |command: &mut Command| {
+        let output = command.output().unwrap();
+        assert!(!output.status.success());
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    };
+    let alloy = || Command::new(env!("CARGO_BIN_EXE_alloy"));
+    let folder = tempfile::tempdir().unwrap();
+    let config = folder.path().join("config.alloy");
+    for block in BLOCKS.iter().filter(|block| block.contains("X-Town")) {
+        let text = filled(block, "127.0.0.1:1", "app.log", "a");
+        std::fs::write(&config, text.replace("X-Town", "X-Town:hush")).unwrap();
+        let text = said(alloy().arg("validate").arg(&config));
+        assert!(
+            text.contains("\"X-Town:\" is not a header's name") && !text.contains("hush"),
+            "{text}"
+        );
+    }
+    let host = free_addresses(1).unwrap()[0].to_string();
+    for url in ["http://me:hush@HOST", "http://HOST/?key=hush"] {
+        let text = said(alloy().args(["doctor", "--url", &url.replace("HOST", &host)]));
+        assert!(text.contains(&host) && !text.contains("hush"), "{text}");
+    }
+}

@@ -31,10 +31,7 @@ impl Credentials for Bearer {
     const NAME: &'static str = "otelcol.auth.bearer";
 
     fn handler(&self) -> Result<Handler, String> {
-        let name = self
-            .header
-            .parse()
-            .map_err(|_| format!("{:?} is not a header's name", self.header))?;
+        let name = alloy_http::header_name(&self.header)?;
         let value = format!("{} {}", self.scheme, self.token.expose());
         Handler::known_by(name, value.trim())
             .map_err(|reason| format!("the token or its scheme {reason}"))

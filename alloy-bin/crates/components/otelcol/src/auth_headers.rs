@@ -1,6 +1,6 @@
 //! `otelcol.auth.headers`: headers that exporters add to their requests.
 
-use http::{HeaderMap, HeaderName};
+use http::HeaderMap;
 
 use super::authentication::Credentials;
 use crate::otlp::{DebugMetrics, Handler, sensitive};
@@ -54,9 +54,7 @@ impl Credentials for Headers {
     fn handler(&self) -> Result<Handler, String> {
         let mut headers = HeaderMap::new();
         for Header { key, value } in &self.0 {
-            let name: HeaderName = key
-                .parse()
-                .map_err(|_| format!("{key:?} is not a header's name"))?;
+            let name = alloy_http::header_name(key)?;
             let value = sensitive(value.expose())
                 .map_err(|reason| format!("the value of {key:?} {reason}"))?;
             headers.insert(name, value);

@@ -83,7 +83,9 @@ pub use in_memory::{
     in_memory_maker, in_memory_page, make_in_memory, serve_in_memory,
 };
 pub use lenient::{HEADERS_MAX, Lenient, http1_client};
-pub use options::{Credentials, HttpClientOptions, OAuth2Options, Text, TlsOptions, checked_url};
+pub use options::{
+    Credentials, HttpClientOptions, OAuth2Options, Text, TlsOptions, checked_url, header_name,
+};
 pub use parts::{ClientParts, addresses};
 pub use polled_url::PolledUrl;
 pub use redirect::{is_same_origin, remove_secret_headers};

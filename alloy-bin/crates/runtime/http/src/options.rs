@@ -601,10 +601,12 @@ fn headers(body: &mut Body<'_>, attribute: &str, reserved: &[&str]) -> HeaderMap
     let configured: BTreeMap<String, Vec<Secret>> = body.optional(attribute, BTreeMap::new());
     let mut headers = HeaderMap::new();
     for (name, values) in configured {
-        let parsed = HeaderName::from_bytes(name.as_bytes());
-        let Ok(parsed) = parsed else {
-            body.error_at(attribute, format!("{name:?} is not a header's name"));
-            continue;
+        let parsed = match header_name(&name) {
+            Ok(parsed) => parsed,
+            Err(error) => {
+                body.error_at(attribute, error);
+                continue;
+            }
         };
         if reserved.contains(&parsed.as_str()) {
             body.error_at(
@@ -628,4 +630,18 @@ fn headers(body: &mut Body<'_>, attribute: &str, reserved: &[&str]) -> HeaderMap
         }
     }
     headers
+}
+
+/// Reads the name of a header. The error shows only its first word, because a value may follow, as in `Authorization: Bearer`.
+pub fn header_name(text: &str) -> Result<HeaderName, String> {
+    text.parse().map_err(|_| {
+        let is_in_word = |c: char| c.is_alphanumeric() || "-_".contains(c);
+        let end = text.char_indices().find(|(_, c)| !is_in_word(*c));
+        match end.map(|(at, c)| text.split_at(at + c.len_utf8())) {
+            Some((word, rest)) if !rest.is_empty() => {
+                format!("the text that begins with {word:?} is not a header's name")
+            }
+            _ => format!("{text:?} is not a header's name"),
+        }
+    })
 }

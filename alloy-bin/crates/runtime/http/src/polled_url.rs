@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
 
 use super::{HttpClient, HttpClientOptions, checked_url, parse_url, read};
 use alloy_config::{Body, Decode, Secret, ShownUrl, decode_text, positive};
@@ -42,16 +42,19 @@ impl Decode for PolledUrl {
         let mut headers = HeaderMap::new();
         for (name, value) in body.optional("headers", BTreeMap::<String, Secret>::new()) {
             match (
-                HeaderName::from_bytes(name.as_bytes()),
+                crate::header_name(&name),
                 HeaderValue::from_bytes(value.expose().as_bytes()),
             ) {
                 (Ok(name), Ok(mut value)) => {
                     value.set_sensitive(true);
                     headers.insert(name, value);
                 }
-                _ => body.error_at(
+                (Err(error), _) => body.error_at("headers", error),
+                (_, Err(_)) => body.error_at(
                     "headers",
-                    format!("header {name:?} or its value can't be sent"),
+                    format!(
+                        "the value of the header {name:?} has characters that a header may not have"
+                    ),
                 ),
             }
         }

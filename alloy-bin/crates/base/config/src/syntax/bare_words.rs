@@ -129,6 +129,8 @@ impl<'t> Tokens<'t, '_> {
             // A line of base64 may end with this sign.
             Assign => is_first && !self.gap_before(next + 1).contains('\n'),
             Terminator | EndOfFile | Comma => false,
+            // This is the label of a block, without its quotes.
+            OpenBrace if is_spaced && index > 0 && self.kind(index - 1) == TokenKind::Ident => true,
             kind if kind.closes() => false,
             kind => {
                 let is_statement = is_first && (index == 0 || self.kind(index - 1) != Comma);

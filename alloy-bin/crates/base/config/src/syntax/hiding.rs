@@ -121,13 +121,14 @@ impl<'s> Hidden<'s> {
     }
 }
 
-/// Replaces the last occurrence of a whole word by stars. Messages end with what they quote.
+/// Replaces the last occurrence of a whole word by stars. One in quotes comes first, because the message may have the word, too.
 fn hide_last(text: &mut String, word: &str) {
     let is_in_word = |c: char| c.is_alphanumeric() || c == '_';
     let is_whole = |at: &usize| {
         !text[..*at].ends_with(is_in_word) && !text[at + word.len()..].starts_with(is_in_word)
     };
-    let found = text.rmatch_indices(word).map(|(at, _)| at).find(is_whole);
+    let quoted = text.rfind(&format!("\"{word}\"")).map(|at| at + 1);
+    let found = quoted.or_else(|| text.rmatch_indices(word).map(|(at, _)| at).find(is_whole));
     if let Some(at) = found.filter(|_| word.contains(is_in_word)) {
         text.replace_range(at..at + word.len(), &"*".repeat(word.len()));
     }
@@ -147,7 +148,10 @@ fn is_harmless(source: &str, tokens: &[Token], index: usize) -> bool {
     }
     let content = &text(0)[1..text(0).len() - 1];
     let is_label = kind(-1) == Some(TokenKind::Ident) && kind(1) == Some(TokenKind::OpenBrace);
-    let is_key = kind(1) == Some(TokenKind::Assign) && matches!(text(-1), "{" | ",");
+    // A key with one of these signs may be a whole header, with its value.
+    let is_key = kind(1) == Some(TokenKind::Assign)
+        && matches!(text(-1), "{" | ",")
+        && !content.contains([':', '=', ' ']);
     let is_variable = text(-2) == "env" && text(-1) == "(";
     let is_index = kind(-2) == Some(TokenKind::Ident) && text(-3) == "." && text(-1) == "[";
     is_label || is_key || is_variable || is_index || is_amount(content)
@@ -308,6 +312,15 @@ mod tests {
                 "{shown}"
             );
         }
+    }
+
+    #[test]
+    fn a_label_without_quotes_is_shown_and_the_words_of_a_message_stay() {
+        check("local.file nodes {}", "local.file nodes {}");
+        check("a = nodes {}", "a = ***** **");
+        let mut message = "identifier \"exist\" does not exist".to_owned();
+        hide_last(&mut message, "exist");
+        assert_eq!(message, "identifier \"*****\" does not exist");
     }
 
     #[test]

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{HeaderMap, HeaderName, Uri};
+use http::{HeaderMap, Uri};
 
 use super::{DebugMetrics, Handler, Storage, sensitive};
 use alloy_config::{Body, ConversionError, Decode, FromValue, Secret, ShownUrl, Value, check_url};
 use alloy_delivery::{Policy, RetryLimit, WalSettings, WhenFull};
 use alloy_formats::telemetry::Signal;
-use alloy_http::{HttpClientOptions, TlsOptions, parse_url};
+use alloy_http::{HttpClientOptions, TlsOptions, header_name, parse_url};
 use alloy_otlp_core::Packing;
 
 /// The arguments outside the block `client`.
@@ -384,9 +384,7 @@ impl ClientBlock {
         ];
         let mut headers = HeaderMap::new();
         for (name, value) in &self.headers {
-            let parsed: HeaderName = name
-                .parse()
-                .map_err(|_| format!("{name:?} is not a header's name"))?;
+            let parsed = header_name(name)?;
             if OWN.contains(&parsed.as_str()) || parsed.as_str().starts_with("grpc-") {
                 return Err(format!(
                     "the header {parsed} is set by the protocol and cannot be changed"

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use alloy_config::parse_duration;
 use alloy_go_compat::regex::go_regex;
-use alloy_http::ClientParts;
-use http::{HeaderName, HeaderValue, Method};
+use alloy_http::{ClientParts, header_name};
+use http::{HeaderValue, Method};
 use regex::Regex;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
@@ -237,8 +237,7 @@ impl HttpProbe {
                 .map_err(|_| format!("http.method: {method:?} is no method"))?;
         }
         for (name, value) in self.headers.iter().flatten() {
-            HeaderName::from_bytes(name.as_bytes())
-                .map_err(|_| format!("http.headers: {name:?} is not a header's name"))?;
+            header_name(name).map_err(|error| format!("http.headers: {error}"))?;
             HeaderValue::from_bytes(value.as_deref().unwrap_or_default().as_bytes()).map_err(|_| {
                 format!(
                     "http.headers: the value of {name:?} has characters that a header may not have"

@@ -13,7 +13,7 @@ use alloy_config::internal::{at_least, default_for_zero};
 use alloy_config::{
     Body, ByteSize, ConversionError, Decode, FromValue, Secret, Value, always, ignore_with_warning,
 };
-use alloy_http::{HttpClientOptions, checked_url, parse_url};
+use alloy_http::{HttpClientOptions, checked_url, header_name, parse_url};
 
 /// The attributes of an `endpoint` block that are the same for every kind of endpoint.
 #[derive(Debug, Clone, PartialEq)]
@@ -133,8 +133,7 @@ impl EndpointBlock {
     fn header_map(&self) -> Result<HeaderMap, String> {
         let mut map = HeaderMap::new();
         for (name, value) in &self.headers {
-            let name = HeaderName::from_bytes(name.as_bytes())
-                .map_err(|_| format!("{name:?} is not a header's name"))?;
+            let name = header_name(name)?;
             if RESERVED.contains(&name.as_str()) {
                 return Err(format!(
                     "the header {name} is set by the protocol and cannot be changed"
