@@ -4,6 +4,7 @@
 //! Groups that are mostly ended, or too many small ones, are *retired*: their lines count as new on the next page. Series
 //! are compared by the fingerprints of their labels whenever lines come and go, so this changes no sample.
 
+use std::collections::HashSet;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 
@@ -234,6 +235,7 @@ impl KnownSeries {
     /// Takes the result of the last call of `read`, or `None` after a scrape without a page.
     pub(super) fn follow(&mut self, found: Option<Found>, reading: Reading<'_>) -> Followed {
         self.read_inherited(reading);
+        let metadata_before = self.metadata.clone();
         let (mut known, mut new, samples) = match found {
             Some(found) => {
                 (self.metadata, self.exemplars) = (found.metadata, found.exemplars);
@@ -273,7 +275,7 @@ impl KnownSeries {
         Followed {
             groups,
             own,
-            metadata: self.metadata.clone(),
+            metadata: with_ended_families(self.metadata.clone(), metadata_before),
             samples,
             added,
         }
@@ -425,11 +427,27 @@ impl KnownSeries {
                 .ok()
         };
         if let Some(found) = handed_page::unpack(&handed, read) {
+            self.metadata = with_ended_families(self.metadata.take(), found.metadata);
             self.add_group(found.new, &[], true, reading);
             self.groups
                 .iter_mut()
                 .for_each(|group| group.is_retired = true);
         }
+    }
+}
+
+/// Returns the metadata of a page, with the families that only the page before had. Their markers need their types.
+fn with_ended_families(
+    page: Option<Arc<Vec<Metadata>>>,
+    before: Option<Arc<Vec<Metadata>>>,
+) -> Option<Arc<Vec<Metadata>>> {
+    match (page, before) {
+        (Some(page), Some(before)) if !Arc::ptr_eq(&page, &before) => {
+            let names = HashSet::<&str>::from_iter(page.iter().map(|about| &*about.family));
+            let ended = before.iter().filter(|old| !names.contains(&*old.family));
+            Some(Arc::new(page.iter().chain(ended).cloned().collect()))
+        }
+        (page, before) => page.or(before),
     }
 }
 

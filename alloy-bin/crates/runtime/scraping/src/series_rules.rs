@@ -160,6 +160,8 @@ mod tests {
         let expected = format!("{renamed} z Gauge G.");
         assert_eq!(families(&mut series, &more, &rules), expected);
         series.retire(reading(&rules));
+        // The markers of the renamed series need their types once more.
+        assert_eq!(families(&mut series, page, &none), expected);
         assert_eq!(families(&mut series, page, &none), own);
     }
 

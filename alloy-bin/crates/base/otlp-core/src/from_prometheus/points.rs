@@ -146,7 +146,8 @@ impl<'b> Point<'b> {
         });
         Some(NewValue::Histogram {
             count,
-            sum: self.part(Role::Sum).filter(|_| !self.is_end()),
+            // An end has a sum, too. Otherwise a receiver would not end the series `_sum`.
+            sum: self.part(Role::Sum),
             counts: counts.collect(),
             bounds: parts.iter().map(|(bound, _)| *bound).collect(),
             range: None,

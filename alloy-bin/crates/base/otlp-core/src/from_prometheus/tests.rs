@@ -306,6 +306,19 @@ fn the_buckets_of_a_histogram_add_up_to_its_count() {
 }
 
 #[test]
+fn the_end_of_a_histogram_has_a_sum_so_that_its_series_ends_too() {
+    let samples = [
+        ("d_bucket", &[("le", "1")][..], STALE_NAN),
+        ("d_count", &[], STALE_NAN),
+        ("d_sum", &[], STALE_NAN),
+    ];
+    let batch = batch(&[("d", MetricType::Histogram)], &samples);
+    let end = r#""flags":1,"sum":0,"explicitBounds":[1],"bucketCounts":[0,0]"#;
+    let metrics = [with_points("d", "histogram", &[end])];
+    check(&batch, RESOURCE, SCOPE_JSON, &metrics, 0);
+}
+
+#[test]
 fn each_time_of_a_series_is_a_point() {
     let mut batch = batch(&[("d", MetricType::Histogram)], &[]);
     for name in ["d_count", "d_sum", "x"] {
