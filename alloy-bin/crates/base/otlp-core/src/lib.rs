@@ -74,6 +74,7 @@ pub use part::{count_otlp_items, first_resource, join_otlp, otlp_part};
 pub use print::{print_otlp, print_start_of_otlp};
 pub use prometheus::{
     Additions, Deltas, PrometheusOptions, Resource, ResourcePoints, Translated, Writer,
+    time_of_zero,
 };
 pub use records::{FullRecord, RecordGroup, new_otlp_records};
 pub use reply::{export_response, rejected_by_response, retry_delay, status};

@@ -41,7 +41,7 @@ use alloy_formats::telemetry::{
 };
 use alloy_formats::wire::{Field, unzigzag};
 
-pub use self::deltas::{Additions, Deltas, Writer};
+pub use self::deltas::{Additions, Deltas, Writer, time_of_zero};
 pub(super) use self::names::label_name;
 pub use self::outline::ResourcePoints;
 pub use self::series::Resource;
@@ -556,20 +556,20 @@ impl Translation<'_> {
             return Ok(None);
         }
         let place = (key, point.start_ns..point.time_ns);
-        let (total, needs_zero) =
+        let (total, zero_ns) =
             self.deltas
                 .add(additions, place, delta(), (self.writer, self.now))?;
-        if needs_zero {
-            self.push_zero(metric, point, &total);
+        if let Some(zero_ns) = zero_ns {
+            self.push_zero(metric, point, &total, zero_ns);
         }
         Ok(Some(total))
     }
 
-    /// Adds samples with the value zero, one millisecond before the point. Readers then count the first delta,
+    /// Adds samples with the value zero at this time. Readers then count the first delta,
     /// whatever an earlier total has left in the series.
-    fn push_zero(&mut self, metric: &Metric<'_>, point: &Point<'_>, total: &Total) {
+    fn push_zero(&mut self, metric: &Metric<'_>, point: &Point<'_>, total: &Total, time_ns: u64) {
         let point = Point {
-            time_ns: point.time_ns.saturating_sub(1_000_000),
+            time_ns,
             exemplars: Vec::new(),
             ..*point
         };

@@ -67,8 +67,9 @@ impl Observer {
     async fn send(&self) {
         let metrics = {
             let mut graph = self.graph();
-            let metrics = graph.metrics(unix_ns());
-            graph.sent();
+            let time_ns = unix_ns();
+            let metrics = graph.metrics(time_ns);
+            graph.sent(time_ns);
             metrics
         };
         self.summaries.send(metrics, &self.output(), &self.id).await;

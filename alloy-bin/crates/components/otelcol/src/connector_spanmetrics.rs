@@ -65,8 +65,8 @@ impl Component for ConnectorSpanmetrics {
             sharing,
             output,
         } = arguments;
-        let instance = instance_id(&context);
-        let counter = Arc::new(Counter(Mutex::new(Totals::new(settings.clone(), instance))));
+        let totals = Totals::new(settings.clone(), instance_id(&context), unix_ns());
+        let counter = Arc::new(Counter(Mutex::new(totals)));
         let (input, shared) = alloy_traces::input(&context, sharing, counter.clone());
         context.exports.set("input", Value::from(input));
         let (output, summaries) = (Mutex::new(output), Summaries::default());

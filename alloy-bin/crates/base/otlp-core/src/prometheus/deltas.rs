@@ -25,6 +25,17 @@ const CELLS_OF_STREAM: usize = 24;
 /// The label for the writer of a total. The connectors' attribute `collector.instance.id` becomes the same one.
 pub(super) const WRITER_LABEL: &str = "collector_instance_id";
 
+/// Returns the time for the zero of a total whose first point has the time `time_ns`. The series has no sample after
+/// `since_ns`. The zero comes early, because `irate` divides the first value by the distance between them.
+pub fn time_of_zero(since_ns: u64, time_ns: u64) -> u64 {
+    const MILLISECOND_NS: u64 = 1_000_000;
+    /// The longest distance. Stores refuse old samples, and SDKs export at least this often by default.
+    const DISTANCE_NS_MAX: u64 = 60_000 * MILLISECOND_NS;
+    let earliest = since_ns.max(time_ns.saturating_sub(DISTANCE_NS_MAX));
+    let latest = time_ns.saturating_sub(MILLISECOND_NS);
+    earliest.saturating_add(MILLISECOND_NS).min(latest)
+}
+
 /// Tells whether other members may add up the same streams. Without [`WRITER_LABEL`], they write to the same series.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
@@ -201,15 +212,15 @@ impl Deltas {
         }
     }
 
-    /// Adds a delta for an interval to its stream. Returns the new total, with true if it begins with this delta and needs a
-    /// sample of zero. An error is the reason why the delta can't be added.
+    /// Adds a delta for an interval to its stream. Returns the new total, and the time of its zero if it begins with this
+    /// delta. An error is the reason why the delta can't be added.
     pub(super) fn add(
         &self,
         additions: &mut Additions,
         (key, interval_ns): (u64, Range<u64>),
         delta: Total,
         (writer, now): (Writer, Instant),
-    ) -> Result<(Total, bool), &'static str> {
+    ) -> Result<(Total, Option<u64>), &'static str> {
         let (before, time_ns) = (self.stream(additions, key), interval_ns.end);
         let is_of_run = self.is_of_run(additions, key, time_ns);
         let (total, needs_zero) = match before {
@@ -229,6 +240,16 @@ impl Deltas {
             }
             None => (delta, true),
         };
+        // Without the label, the series may have newer samples of other writers.
+        let label = self.label.as_ref().filter(|_| interval_ns.start > 0);
+        let zero_ns = needs_zero.then(|| {
+            let since_ns = label.map_or(time_ns, |label| {
+                let started_ns = if is_of_run { 0 } else { label.started_ns };
+                let last_ns = before.map_or(started_ns, |before| before.last_ns);
+                interval_ns.start.max(last_ns)
+            });
+            time_of_zero(since_ns, time_ns)
+        });
         let more_cells = total
             .cells()
             .saturating_sub(before.map_or(0, |before| before.total.cells()));
@@ -240,7 +261,7 @@ impl Deltas {
             is_of_run,
         };
         additions.streams.insert(key, Some(stream));
-        Ok((total, needs_zero))
+        Ok((total, zero_ns))
     }
 
     /// Ends a stream.
@@ -317,7 +338,7 @@ mod tests {
         let mut additions = Additions::default();
         assert_eq!(
             deltas.add(&mut additions, (1, 0..1), Total::Sum(1.0), now),
-            Ok((Total::Sum(1.0), true))
+            Ok((Total::Sum(1.0), Some(0)))
         );
         deltas.commit(additions);
         assert_eq!(deltas.cells, CELLS_OF_STREAM + 1);
@@ -330,7 +351,7 @@ mod tests {
         );
         assert_eq!(
             deltas.add(&mut additions, (1, 1..2), Total::Sum(1.0), now),
-            Ok((Total::Sum(2.0), false))
+            Ok((Total::Sum(2.0), None))
         );
         Deltas::end(&mut additions, 1);
         deltas.commit(additions);

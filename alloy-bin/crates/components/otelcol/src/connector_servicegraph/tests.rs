@@ -103,7 +103,7 @@ fn a_series_has_its_writer_and_begins_with_a_zero() {
         points(&graph),
         ["0 shop stock - true me", "1 shop stock - true me"]
     );
-    graph.sent();
+    graph.sent(8);
     assert_eq!(points(&graph), ["1 shop stock - true me"]);
 }
 

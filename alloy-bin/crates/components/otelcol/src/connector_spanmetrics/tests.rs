@@ -21,7 +21,7 @@ fn totals(text: &str) -> Totals {
 fn totals_with(text: &str) -> Totals {
     let arguments: Arguments = decode(&format!("{text}\noutput {{ }}").replace("; ", "\n"))
         .unwrap_or_else(|error| panic!("{error}"));
-    let mut totals = Totals::new(arguments.settings, "me".to_owned());
+    let mut totals = Totals::new(arguments.settings, "me".to_owned(), 5);
     totals.add(&message(Signal::Traces, SPANS), 7);
     totals
 }
@@ -66,6 +66,8 @@ const EXPLICIT: &str = "histogram {; explicit { buckets = [\"2ms\", \"10s\"] }; 
 fn spans_are_counted_and_measured_by_service_name_kind_and_status() {
     let mut totals = totals(EXPLICIT);
     let first = totals.metrics(9_000_000).unwrap();
+    // Its zero comes right after the start, so `irate` has the whole interval.
+    assert!(print_otlp(&first).contains(" time_unix_nano: 1000005\n"));
     // A new total begins with zero, because Prometheus sees only changes.
     let buy =
         "service.name shop span.name buy span.kind SPAN_KIND_SERVER status.code STATUS_CODE_UNSET";

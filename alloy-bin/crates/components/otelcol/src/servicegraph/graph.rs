@@ -36,6 +36,8 @@ pub(crate) struct Graph {
     /// The value of `collector.instance.id`, if the series have it.
     instance: Option<String>,
     since_ns: u64,
+    /// The time of the last message, or of the start.
+    sent_ns: u64,
     pub(super) edges: Edges,
     totals: Table,
     failed: Table,
@@ -67,6 +69,7 @@ impl Graph {
             instance: settings.has_instance.then_some(instance),
             settings,
             since_ns,
+            sent_ns: since_ns,
             edges,
             totals,
             failed,
@@ -199,7 +202,8 @@ impl Graph {
     }
 
     /// Handles that the totals were sent.
-    pub(crate) fn sent(&mut self) {
+    pub(crate) fn sent(&mut self, time_ns: u64) {
+        self.sent_ns = time_ns;
         self.tables().into_iter().for_each(Table::sent);
         self.room.report();
     }
@@ -269,7 +273,7 @@ impl Graph {
             is_monotonic: true,
             is_delta: false,
         };
-        let start = Start::Zero;
+        let start = Start::ZeroAfter(self.sent_ns);
         let since = |_: &Vec<u8>, since_ns| since_ns;
         let metric = |name, points| NewMetric {
             name,

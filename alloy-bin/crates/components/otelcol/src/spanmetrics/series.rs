@@ -4,7 +4,9 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use super::histogram::Histogram;
-use alloy_otlp_core::{AnyValue, ExponentialValue, NewExemplar, NewPoint, NewValue, Scalar};
+use alloy_otlp_core::{
+    AnyValue, ExponentialValue, NewExemplar, NewPoint, NewValue, Scalar, time_of_zero,
+};
 
 /// The attribute of the series that takes the spans for which there is no room.
 pub(super) const OVERFLOW: &str = "otel.metric.overflow";
@@ -66,9 +68,9 @@ pub(crate) struct Table {
 pub(crate) enum Start {
     /// The first data point has the first value. This is for deltas.
     Value,
-    /// The first data point is zero, and the first value follows a millisecond later. Otherwise `rate` would miss
+    /// The first data point is a zero after this time, which is that of the last message. Otherwise `rate` would miss
     /// what a series has counted before its first data point.
-    Zero,
+    ZeroAfter(u64),
 }
 
 /// The time at which a span arrives.
@@ -151,8 +153,10 @@ impl Table {
                 .map(|(name, value)| (name.as_str(), value.clone()));
             let attributes: Vec<_> = attributes.collect();
             let start_ns = since(key, series.since_ns);
-            if series.is_new && start == Start::Zero {
-                let time_ns = time_ns.saturating_sub(1_000_000);
+            if series.is_new
+                && let Start::ZeroAfter(sent_ns) = start
+            {
+                let time_ns = time_of_zero(sent_ns, time_ns);
                 points.push(NewPoint {
                     attributes: attributes.clone(),
                     start_ns: start_ns.min(time_ns),

@@ -38,6 +38,8 @@ pub(crate) struct Totals {
     pub(crate) room: Room,
     /// With deltas, the time at which a series was last sent.
     times: HashMap<Key, u64>,
+    /// The time of the last message, or of the start.
+    sent_ns: u64,
 }
 
 struct Resource {
@@ -56,7 +58,7 @@ struct Span<'s, 'i, 'b> {
 }
 
 impl Totals {
-    pub(crate) fn new(settings: Settings, instance: String) -> Self {
+    pub(crate) fn new(settings: Settings, instance: String, now_ns: u64) -> Self {
         let has_instance =
             settings.has_instance && !settings.excluded.iter().any(|name| name == INSTANCE);
         let instance = has_instance.then_some(instance);
@@ -68,6 +70,7 @@ impl Totals {
             long_bytes: 0,
             room: Room::default(),
             times: HashMap::new(),
+            sent_ns: now_ns,
         }
     }
 
@@ -230,7 +233,11 @@ impl Totals {
             is_monotonic: true,
             is_delta,
         };
-        let start = if is_delta { Start::Value } else { Start::Zero };
+        let start = if is_delta {
+            Start::Value
+        } else {
+            Start::ZeroAfter(self.sent_ns)
+        };
         let resources = self.resources.values().map(|resource| {
             let calls = resource
                 .calls
@@ -278,6 +285,7 @@ impl Totals {
 
     /// Handles that the totals were sent: deltas begin anew, and what is too old is forgotten.
     pub(crate) fn sent(&mut self, time_ns: u64) {
+        self.sent_ns = time_ns;
         let now = Instant::now();
         let Totals {
             settings,

@@ -118,6 +118,27 @@ fn a_single_agent_writes_a_zero_only_where_a_total_begins() {
 }
 
 #[test]
+fn the_zero_of_a_total_with_its_writer_is_at_the_start_of_the_delta_but_after_the_last_run() {
+    for kind in KINDS {
+        for (interval, zero_ms) in [
+            ((110, 120), 110_001),
+            ((90, 120), 100_001),
+            // This total gets a series of its own.
+            ((80, 90), 80_001),
+            ((110, 500), 440_001),
+            // The start is not known.
+            ((0, 120), 119_999),
+            ((120, 120), 119_999),
+        ] {
+            let (mut deltas, single) = (Deltas::default(), (Writer::Single, Instant::now()));
+            deltas.label_with("me".to_owned(), 100_000_000_000);
+            let expected = [(zero_ms, 0), (interval.1 as i64 * 1000, 3)];
+            assert_eq!(add(&mut deltas, kind, interval, single), expected);
+        }
+    }
+}
+
+#[test]
 fn a_histogram_with_other_bounds_begins_with_a_zero() {
     let (mut deltas, single) = (Deltas::default(), (Writer::Single, Instant::now()));
     let (metric, point, series) = KINDS[1];
