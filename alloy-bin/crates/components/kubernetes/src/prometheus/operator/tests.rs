@@ -308,11 +308,12 @@ fn targets<M: Monitors>(spec: Json) -> Vec<(String, String)> {
         };
         let (targets, problems) = prepared(job, &Rules::default(), targets);
         assert_eq!(problems, [""; 0]);
-        found.extend(
-            targets
-                .into_values()
-                .map(|(spec, _)| (spec.name.to_string(), format!("{:?}", spec.labels))),
-        );
+        found.extend(targets.into_values().map(|(spec, _)| {
+            (
+                spec.url.as_ref().unwrap().to_string(),
+                format!("{:?}", spec.labels),
+            )
+        }));
     }
     found.sort();
     found
@@ -463,7 +464,10 @@ fn targets_are_made_as_prometheus_makes_them() {
         .values()
         .find(|(_, pace)| pace.interval.as_secs() == 30)
         .unwrap();
-    assert_eq!(&*spec.name, "http://10.0.0.1:80/m?a=1&a=2&b=3");
+    assert_eq!(
+        spec.url.as_ref().unwrap().to_string(),
+        "http://10.0.0.1:80/m?a=1&a=2&b=3"
+    );
     let expected = [
         ("copy", "component"),
         ("endpoint", "http"),
