@@ -304,7 +304,7 @@ mod tests {
         refused("/var/run/docker.sock", "is not the address of an engine");
         refused("unix://docker.sock", "is not the address of an engine");
         refused("localhost:2375", "is not the address of an engine");
-        refused("tcp://", "is not a URL");
+        refused("tcp://", "the URL is not valid: empty host");
         refused("npipe:////./pipe/docker_engine", "on Windows only");
     }
 
