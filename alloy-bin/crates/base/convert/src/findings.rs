@@ -98,7 +98,7 @@ impl Findings {
                 shown.push('\n');
             }
             shown.pop();
-            files.push((sources.add(name, shown), lines));
+            files.push((sources.add_harmless(name, shown), lines));
         }
         let mut diagnostics = Diagnostics::default();
         for finding in self.all.into_inner() {

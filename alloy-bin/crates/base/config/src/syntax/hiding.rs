@@ -11,6 +11,9 @@ use super::parser::parse;
 use super::source::{SourceId, Sources};
 use crate::with_shown_urls;
 
+/// The most words that are searched for in one message, which may be as long as all of them together.
+const HIDDEN_WORDS_MAX: usize = 200;
+
 /// A source text with stars instead of what may be secret. Lines and bytes have the same positions as in the source.
 pub(super) struct Hidden<'s> {
     source: &'s str,
@@ -68,7 +71,10 @@ impl<'s> Hidden<'s> {
                 _ => {}
             }
         }
-        let bare = bare_words(sources, source, &lexed.tokens);
+        let bare = match sources.is_harmless(id) {
+            true => Vec::new(),
+            false => bare_words(sources, source, &lexed.tokens),
+        };
         bare.iter().cloned().for_each(&mut hide);
         for comment in &lexed.comments {
             hide((comment.span.start + 2).min(comment.span.end)..comment.span.end);
@@ -109,8 +115,14 @@ impl<'s> Hidden<'s> {
     pub(super) fn message(&self, diagnostic: &Diagnostic) -> Diagnostic {
         let (mut shown, span) = (diagnostic.clone(), diagnostic.span);
         let first = self.bare.partition_point(|word| word.end <= span.start);
-        let words = self.bare[first..].iter();
-        for word in words.take_while(|word| word.start < span.end) {
+        let words = &self.bare[first..];
+        let words = &words[..words.partition_point(|word| word.start < span.end)];
+        if words.len() > HIDDEN_WORDS_MAX {
+            let message = "this long expression has an unknown word or character";
+            (shown.message, shown.hint) = (message.to_owned(), None);
+            return shown;
+        }
+        for word in words {
             let word = &self.source[word.clone()];
             for text in std::iter::once(&mut shown.message).chain(&mut shown.hint) {
                 hide_last(text, word);

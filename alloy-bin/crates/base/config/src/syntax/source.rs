@@ -65,6 +65,8 @@ struct Source {
     name: String,
     text: Arc<str>,
     line_starts: Vec<usize>,
+    /// True if messages may show the text as it is.
+    is_harmless: bool,
 }
 
 impl Sources {
@@ -81,14 +83,28 @@ impl Sources {
 
     /// Adds a text that others use, too, without copying it.
     pub fn add_shared(&mut self, name: impl Into<String>, text: Arc<str>) -> SourceId {
+        self.push(name.into(), text, false)
+    }
+
+    /// Adds a text in another language, in which the caller has hidden all values. Messages show it as it is.
+    pub fn add_harmless(&mut self, name: String, text: String) -> SourceId {
+        self.push(name, text.into(), true)
+    }
+
+    pub(super) fn is_harmless(&self, id: SourceId) -> bool {
+        self.source(id).is_harmless
+    }
+
+    fn push(&mut self, name: String, text: Arc<str>, is_harmless: bool) -> SourceId {
         let line_starts = std::iter::once(0)
             .chain(text.match_indices('\n').map(|(at, _)| at + 1))
             .collect();
         let id = SourceId(u32::try_from(self.sources.len()).expect("fewer sources than 2^32"));
         self.sources.push(Arc::new(Source {
-            name: name.into(),
+            name,
             text,
             line_starts,
+            is_harmless,
         }));
         id
     }
