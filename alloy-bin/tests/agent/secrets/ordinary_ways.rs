@@ -1,5 +1,5 @@
 //! The marked value is passed without the type secret: in URLs, parameters, files and responses, and without its quotes.
-//! It must reach its server, and must appear on no page, in no stream, in no output of a command and in no folder's name.
+//! The value must reach its server, and must appear on no page, in no stream, in no output of a command and in no folder's name.
 
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -163,7 +163,7 @@ fn scheme_start(text: &str) -> Option<usize> {
 }
 
 /// Returns a text in which each URL is displayed as a [`ShownUrl`]. A URL begins with a scheme, or is a word with a query.
-/// It ends with its quotes, with a text that it begins, or else with its word.
+/// A URL ends at its closing quote, at the end of a text that begins with it, or else at the end of its word.
 pub fn with_shown_urls(text: &str) -> Cow<'_, str> {
     if !text.contains(['@', '?']) {
         return text.into();

@@ -1,6 +1,6 @@
 //! [`FirstValues`]: decides whether the first value of a counter is an increase.
 //!
-//! It is one only if the page says that the counter was created after the target's last good page. Any other counter may be
+//! A first value counts only if the page says that the counter was created after the target's last good page. Any other counter may be
 //! old, and new only to the agent.
 
 use alloy_scraping::internal::ScrapeResult;
