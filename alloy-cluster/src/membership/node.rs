@@ -154,12 +154,22 @@ impl Identity {
 
     /// Returns an identity that stands for any node at the address.
     pub(crate) fn wildcard(address: SocketAddr) -> Self {
+        Identity::any_life(NodeName::from(""), address)
+    }
+
+    /// Returns an identity that stands for any process with this name at the address.
+    pub(crate) fn any_life(name: NodeName, address: SocketAddr) -> Self {
         Identity::new(Life {
-            name: NodeName::from(""),
+            name,
             address,
             incarnation: 0,
             renewal: 0,
         })
+    }
+
+    /// Returns true if the identity names no particular process.
+    pub(crate) fn is_wildcard(&self) -> bool {
+        self.incarnation == 0
     }
 
     /// Returns a hash that identifies exactly this identity in small packets. The hash is the same

@@ -14,6 +14,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
+mod addresses;
 mod balance;
 mod contracts;
 mod embedding;

@@ -85,9 +85,8 @@ pub struct Driver {
     is_lonely_told: bool,
     started: Instant,
     join_timeout: Duration,
-    /// Addresses of the members that this node knew before its restart. This node waits for them
-    /// for `isolation_patience`.
-    hint: Vec<SocketAddr>,
+    /// The members that this node knew before its restart. This node waits for them for `isolation_patience`.
+    hint: Vec<(NodeName, SocketAddr)>,
     isolation_patience: Duration,
     /// The places to join, except those whose last lookup has found no other address than that of this node.
     expected: HashSet<String>,
@@ -135,6 +134,7 @@ impl Driver {
         let (link_sender, link_events) = mpsc::channel(LINK_EVENTS_MAX);
         let receiver = Receiver {
             me: name,
+            incarnation: config.node.incarnation,
             cluster,
             installation: None,
             keys: keys.clone(),
@@ -172,12 +172,7 @@ impl Driver {
             is_lonely_told: false,
             started: Instant::now(),
             join_timeout: config.join_timeout,
-            hint: config
-                .hint
-                .members()
-                .iter()
-                .map(|(_, address)| *address)
-                .collect(),
+            hint: config.hint.members().to_vec(),
             isolation_patience: config.timing.isolation_patience,
             waiting: Vec::new(),
             leaving: None,
@@ -294,7 +289,12 @@ impl Driver {
         self.counters
             .packet_bytes_received
             .fetch_add(packet.len() as u64, Ordering::Relaxed);
-        self.swim.handle_packet(Instant::now(), from, packet);
+        let now = Instant::now();
+        if let Some(caller) = self.swim.take_packet(now, from, packet)
+            && self.may_be_of_own_cluster(caller.address)
+        {
+            self.swim.greet(now, &caller);
+        }
     }
 
     async fn handle_command(&mut self, command: Command) {
@@ -366,23 +366,20 @@ impl Driver {
 
     /// Queues a frame for a member, and creates the queue if necessary.
     fn push_frame(&mut self, to: &NodeName, frame: Frame) {
-        let is_queued = match self.swim.view().address(to) {
-            Some(address) if *to != self.receiver.me && self.leaving.is_none() => {
+        let is_queued = match self.swim.view().member(to).map(|member| &member.node) {
+            Some(node) if *to != self.receiver.me && self.leaving.is_none() => {
                 let is_open = self
                     .outgoing
                     .get(to)
-                    .is_some_and(|(queue, _)| queue.address == address);
+                    .is_some_and(|(queue, _)| queue.recipient == *node);
                 if !is_open {
                     let introduction = Introduction {
                         hello: self.hello.clone(),
                         installation: self.receiver.installation,
+                        recipient: node.clone(),
                     };
-                    let (queue, task) = Outgoing::new(
-                        address,
-                        introduction,
-                        self.keys.clone(),
-                        self.counters.clone(),
-                    );
+                    let (queue, task) =
+                        Outgoing::new(introduction, self.keys.clone(), self.counters.clone());
                     let task = self.tasks.spawn(task);
                     if let Some((_, older)) = self.outgoing.insert(to.clone(), (queue, task)) {
                         older.abort();
@@ -468,7 +465,8 @@ impl Driver {
         // TCP doubles its pauses while a node is cut off. An old connection would stay silent for as long again.
         let is_interrupted = view.interruptions > before.interruptions;
         self.outgoing.retain(|name, (queue, task)| {
-            let stays = view.address(name) == Some(queue.address) && !is_interrupted;
+            let member = view.member(name).map(|member| &member.node);
+            let stays = member == Some(&queue.recipient) && !is_interrupted;
             if !stays {
                 task.abort();
             }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
@@ -15,15 +15,16 @@ use tokio::time::{sleep, timeout};
 
 use super::counters::{Counters, OpenStream};
 use super::link_seal::{LinkKeys, LinkSeal, random_salt};
-use crate::membership::NodeName;
 use crate::membership::wire::check::Check;
 use crate::membership::wire::frame::{
     FRAME_BYTES_MAX, FRAME_TAG_BYTES, Frame, HELLO_HEAD_BYTES, Hello,
 };
 use crate::membership::wire::installation::Installation;
 use crate::membership::wire::seal::SALT_BYTES;
+use crate::membership::{Node, NodeName};
 
-/// The channel of the message that begins a link with the mark of the sender's installation.
+/// The channel of the message that begins a link. It has the mark of the sender's installation or 0 (8 bytes), and then the
+/// incarnation (8) and the name of the member that the link is meant for. Members of 0.6.0 send only the mark.
 const INSTALLATION: &str = "#installation";
 /// Largest number of frames that wait for one peer.
 const QUEUE_FRAMES_MAX: usize = 1024;
@@ -49,15 +50,17 @@ pub struct Incoming {
     pub payload: Bytes,
 }
 
-/// The identity and the installation that a node sends at the start of a link.
+/// The names that a node sends at the start of a link.
 pub(crate) struct Introduction {
     pub(crate) hello: Hello,
     pub(crate) installation: Option<Installation>,
+    /// The member that the link is meant for. Another node may have its address by now.
+    pub(crate) recipient: Node,
 }
 
 /// The queue of frames to one peer. Dropping the queue ends its task and closes the connection.
 pub(crate) struct Outgoing {
-    pub(crate) address: SocketAddr,
+    pub(crate) recipient: Node,
     queue: mpsc::Sender<Frame>,
     queued_bytes: Arc<AtomicUsize>,
 }
@@ -65,24 +68,17 @@ pub(crate) struct Outgoing {
 impl Outgoing {
     /// Creates the queue, and the future that sends its frames.
     pub(crate) fn new(
-        address: SocketAddr,
         introduction: Introduction,
         keys: LinkKeys,
         counters: Arc<Counters>,
     ) -> (Self, impl Future<Output = ()> + use<>) {
         let (queue, frames) = mpsc::channel(QUEUE_FRAMES_MAX);
         let queued_bytes = Arc::new(AtomicUsize::new(0));
-        let task = send_all(
-            address,
-            introduction,
-            keys,
-            frames,
-            queued_bytes.clone(),
-            counters,
-        );
+        let recipient = introduction.recipient.clone();
+        let task = send_all(introduction, keys, frames, queued_bytes.clone(), counters);
         (
             Outgoing {
-                address,
+                recipient,
                 queue,
                 queued_bytes,
             },
@@ -113,7 +109,6 @@ impl Outgoing {
 ///
 /// When the queue is closed and empty, this waits until the peer has read everything.
 async fn send_all(
-    address: SocketAddr,
     introduction: Introduction,
     keys: LinkKeys,
     mut frames: mpsc::Receiver<Frame>,
@@ -129,7 +124,7 @@ async fn send_all(
                 .as_ref()
                 .is_none_or(|(open, _)| is_closed(&open.stream) || !open.seal.is_current())
             {
-                let opened = open_link(address, &introduction, &keys).await.ok();
+                let opened = open_link(&introduction, &keys).await.ok();
                 stream = opened.map(|open| (open, OpenStream::new(counters.clone())));
             }
             if let Some((open, _)) = &mut stream
@@ -171,20 +166,19 @@ struct Opened {
     seal: LinkSeal,
 }
 
-/// Connects, and tells the peer the installation of this node.
-async fn open_link(
-    address: SocketAddr,
-    introduction: &Introduction,
-    keys: &LinkKeys,
-) -> io::Result<Opened> {
-    let mut open = connect(address, &introduction.hello, keys).await?;
-    if let Some(installation) = introduction.installation {
-        let frame = Frame::Message {
-            channel: INSTALLATION.to_owned(),
-            payload: Bytes::copy_from_slice(&installation.mark().to_le_bytes()),
-        };
-        write_frame(&mut open.stream, &mut open.seal, &frame).await?;
-    }
+/// Connects, and tells the peer the installation of this node and the name of the recipient.
+async fn open_link(introduction: &Introduction, keys: &LinkKeys) -> io::Result<Opened> {
+    let recipient = &introduction.recipient;
+    let mut open = connect(recipient.address, &introduction.hello, keys).await?;
+    let mark = introduction.installation.map_or(0, Installation::mark);
+    let numbers = [mark, recipient.incarnation].map(u64::to_le_bytes);
+    let frame = Frame::Message {
+        channel: INSTALLATION.to_owned(),
+        payload: [numbers.as_flattened(), recipient.name.as_str().as_bytes()]
+            .concat()
+            .into(),
+    };
+    write_frame(&mut open.stream, &mut open.seal, &frame).await?;
     Ok(open)
 }
 
@@ -267,6 +261,8 @@ pub(crate) enum LinkEvent {
 #[derive(Clone)]
 pub(crate) struct Receiver {
     pub(crate) me: NodeName,
+    /// The incarnation with which this node has started.
+    pub(crate) incarnation: u64,
     pub(crate) cluster: u64,
     pub(crate) installation: Option<Installation>,
     pub(crate) keys: LinkKeys,
@@ -279,6 +275,7 @@ pub(crate) struct Receiver {
 pub(crate) async fn receive_all(stream: TcpStream, link: u64, receiver: Receiver) {
     let Receiver {
         me,
+        incarnation,
         cluster,
         installation,
         keys,
@@ -318,11 +315,13 @@ pub(crate) async fn receive_all(stream: TcpStream, link: u64, receiver: Receiver
         if let Frame::Message { channel, payload } = &frame
             && channel == INSTALLATION
         {
-            let theirs = payload.first_chunk().copied().map(u64::from_le_bytes);
-            if installation
-                .zip(theirs)
-                .is_some_and(|(mine, theirs)| mine.refuses(theirs))
-            {
+            let mut rest = &payload[..];
+            let marks = installation.zip(rest.try_get_u64_le().ok());
+            // The incarnation of this process can have grown since its start, so only an earlier one is another process.
+            let meant = rest.try_get_u64_le();
+            let is_for_another =
+                meant.is_ok_and(|meant| meant < incarnation || rest != me.as_str().as_bytes());
+            if is_for_another || marks.is_some_and(|(mine, theirs)| mine.refuses(theirs)) {
                 counters.links_refused.fetch_add(1, Ordering::Relaxed);
                 return;
             }

@@ -99,6 +99,8 @@ pub struct Swim {
     pub(super) events: VecDeque<ClusterEvent>,
     pub(super) strangers: Strangers,
     pub(super) greeted_at: Option<Instant>,
+    /// The result of [`take_packet`](Swim::take_packet) for the packet that is being processed.
+    pub(super) unknown_caller: Option<Identity>,
     pub(super) is_joined: bool,
     pub(super) stats: SwimStats,
     pub(super) other_versions: u64,
@@ -196,6 +198,7 @@ impl Swim {
             events: VecDeque::new(),
             strangers: Strangers::default(),
             greeted_at: None,
+            unknown_caller: None,
             is_joined: false,
             stats: SwimStats::default(),
             other_versions: 0,
@@ -266,6 +269,18 @@ impl Swim {
     /// Asks the nodes at these addresses to accept this node into the cluster. If more than eight addresses are
     /// unknown, eight of them are chosen at random. Repeated calls reach all addresses.
     pub fn handle_join(&mut self, now: Instant, addresses: &[SocketAddr]) {
+        self.contact(now, addresses.iter().copied().map(Identity::wildcard));
+    }
+
+    /// Does the same as [`handle_join`](Swim::handle_join) for the members of a hint. Other nodes at their addresses ignore it.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn handle_hint(&mut self, now: Instant, members: &[(NodeName, SocketAddr)]) {
+        let members = members.iter().cloned();
+        let named = members.map(|(name, address)| Identity::any_life(name, address));
+        self.contact(now, named);
+    }
+
+    fn contact(&mut self, now: Instant, nodes: impl Iterator<Item = Identity>) {
         if self.participation != Participation::Member {
             return;
         }
@@ -275,15 +290,12 @@ impl Swim {
             .iter()
             .map(|member| member.node.address)
             .collect();
-        let mut strange: Vec<_> = addresses
-            .iter()
-            .filter(|address| !known.contains(address))
+        let mut strange: Vec<_> = nodes
+            .filter(|node| !known.contains(&node.address))
             .collect();
         strange.shuffle(&mut self.random);
-        for address in strange.into_iter().take(JOIN_FAN_OUT) {
-            let _sent_or_too_long = self
-                .foca
-                .announce(Identity::wildcard(*address), &mut self.runtime);
+        for node in strange.into_iter().take(JOIN_FAN_OUT) {
+            let _sent_or_too_long = self.foca.announce(node, &mut self.runtime);
         }
         self.settle(now);
     }

@@ -23,9 +23,22 @@ impl Swim {
     /// Processes a datagram. Any bytes are safe: a datagram that cannot be decoded completely
     /// changes nothing.
     pub fn handle_packet(&mut self, now: Instant, from: SocketAddr, bytes: &[u8]) {
+        if let Some(caller) = self.take_packet(now, from, bytes) {
+            self.greet(now, &caller);
+        }
+    }
+
+    /// Processes a datagram. Returns its sender if that is an unknown node which writes to an earlier process with this
+    /// node's name. That process may have been a member of another cluster, so the caller decides on a [greeting](Swim::greet).
+    pub(crate) fn take_packet(
+        &mut self,
+        now: Instant,
+        from: SocketAddr,
+        bytes: &[u8],
+    ) -> Option<Identity> {
         self.stats.packets_received += 1;
         if self.participation != Participation::Member {
-            return;
+            return None;
         }
         self.renew_lease(now);
         match packet::open(&mut self.sealer, self.speaks, self.cluster, bytes) {
@@ -47,6 +60,7 @@ impl Swim {
             Err(PacketError::Unsealed) => self.handle_unsealed(now, from, packet::is_notice(bytes)),
             Err(PacketError::Repeated) => self.stats.unsealed += 1,
         }
+        self.unknown_caller.take()
     }
 
     fn handle_opened(&mut self, now: Instant, from: SocketAddr, packet: &Packet<'_>) {
@@ -135,12 +149,12 @@ impl Swim {
         if self.is_shut_out(&source) {
             return;
         }
-        if self.may_be_of_other_installation(&screened.header) {
-            if screened.header.dst.name == me.name && source.name != me.name {
-                self.greet(now, &source);
-                self.settle(now);
-            }
+        // An address is no identity: the member that this packet is meant for is gone, and may have been of another cluster.
+        if screened.header.dst.name != me.name {
             return;
+        }
+        if source.name != me.name && self.is_from_unknown_caller(&screened.header) {
+            return self.handle_call(now, &source);
         }
         if source.name == me.name {
             // This is our own packet, because one of the addresses to join is our own.
@@ -202,21 +216,25 @@ impl Swim {
                 self.apply_news(now, own.into_iter());
             }
         }
-        let is_for_an_older_life = screened.header.dst.name == me.name && screened.header.dst != me;
-        if is_for_an_older_life && screened.header.message != Message::Announce {
+        if screened.header.dst != me && screened.header.message != Message::Announce {
             self.greet(now, &source);
         }
         self.settle(now);
         self.compare(now, digest, &source);
     }
 
-    /// Returns true if an unknown node writes to an earlier holder of this address. Such a packet has no mark, so nothing in
-    /// it is believed.
-    fn may_be_of_other_installation(&self, header: &foca::Header<Identity>) -> bool {
-        self.installation.is_some()
-            && header.message != Message::Announce
-            && header.dst != *self.foca.identity()
-            && self.known.of(&header.src).is_none()
+    /// Returns true if an unknown node writes to an earlier life of this node's name. Nothing in such a packet is believed.
+    fn is_from_unknown_caller(&self, header: &foca::Header<Identity>) -> bool {
+        let is_join = header.message == Message::Announce && header.dst.is_wildcard();
+        !is_join && header.dst != *self.foca.identity() && self.known.of(&header.src).is_none()
+    }
+
+    /// Handles a node that knows only an earlier life of this node's name.
+    fn handle_call(&mut self, now: Instant, caller: &Identity) {
+        match self.known.of(caller) {
+            Some(_) => self.greet(now, caller),
+            None => self.unknown_caller = Some(caller.clone()),
+        }
     }
 
     fn apply_news<'a>(
@@ -247,13 +265,14 @@ impl Swim {
     }
 
     /// Announces this life of the node to a living member that knows only an earlier one.
-    fn greet(&mut self, now: Instant, source: &Identity) {
+    pub(crate) fn greet(&mut self, now: Instant, source: &Identity) {
         if self
             .greeted_at
             .is_none_or(|at| now >= at + self.timing.gossip_interval)
         {
             self.greeted_at = Some(now);
             let _sent_or_too_long = self.foca.announce(source.clone(), &mut self.runtime);
+            self.settle(now);
         }
     }
 
@@ -330,8 +349,7 @@ impl Swim {
             let _sent_or_too_long = self.foca.announce(accuser, &mut self.runtime);
             self.settle(now);
         } else if accused.name == self.foca.identity().name {
-            self.greet(now, &accuser);
-            self.settle(now);
+            self.handle_call(now, &accuser);
         }
     }
 
@@ -349,8 +367,7 @@ impl Swim {
             self.send_beat(&source);
             self.compare(now, digest, &source);
         } else if asked.name == me.name && source.name != me.name {
-            self.greet(now, &source);
-            self.settle(now);
+            self.handle_call(now, &source);
         }
     }
 

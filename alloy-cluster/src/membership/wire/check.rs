@@ -2,7 +2,7 @@
 //! Question and answer have the same form and travel over a connection of their own.
 //!
 //! ```text
-//! | clock (u64) | flags | name, address, incarnation, renewal (0) |
+//! | clock (u64) | flags | name, address, incarnation, renewal (0) | the same of the recipient, if a flag says so |
 //! ```
 //! Members of version 1 (`versions.rs`) do not know the question and close the connection. This
 //! also shows that they are alive.
@@ -12,11 +12,12 @@ use std::net::SocketAddr;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::codec::{CodecError, put_identity, take_identity, take_u8, take_u64};
-use crate::membership::node::Life;
+use crate::membership::node::{Identity, Life};
 use crate::membership::{Node, NodeName};
 
 const HEARS_NO_PACKETS: u8 = 1;
 const CANNOT_CONNECT: u8 = 2;
+const HAS_RECIPIENT: u8 = 4;
 
 /// The information of a node for another one, about itself and the connection between them.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,6 +31,8 @@ pub(crate) struct Check {
     pub(crate) hears_no_packets: bool,
     /// True if the sender cannot open connections to the receiver.
     pub(crate) cannot_connect: bool,
+    /// The process that a question is meant for. `None` stands for any node at the address.
+    pub(crate) recipient: Option<Node>,
 }
 
 impl Check {
@@ -46,7 +49,13 @@ impl Check {
             clock_ms,
             hears_no_packets: false,
             cannot_connect: false,
+            recipient: None,
         }
+    }
+
+    /// Returns true if this process has sent the message.
+    pub(crate) fn is_from(&self, node: &Node) -> bool {
+        self.name == node.name && self.incarnation == node.incarnation
     }
 
     pub(crate) fn encode(&self) -> Bytes {
@@ -55,7 +64,8 @@ impl Check {
         let flag = |is_set, flag| if is_set { flag } else { 0 };
         out.put_u8(
             flag(self.hears_no_packets, HEARS_NO_PACKETS)
-                | flag(self.cannot_connect, CANNOT_CONNECT),
+                | flag(self.cannot_connect, CANNOT_CONNECT)
+                | flag(self.recipient.is_some(), HAS_RECIPIENT),
         );
         let Check {
             name,
@@ -72,6 +82,9 @@ impl Check {
                 renewal: 0,
             },
         );
+        if let Some(recipient) = &self.recipient {
+            put_identity(&mut out, &Identity::from(recipient.clone()));
+        }
         out.freeze()
     }
 
@@ -91,6 +104,10 @@ impl Check {
             clock_ms,
             hears_no_packets: flags & HEARS_NO_PACKETS != 0,
             cannot_connect: flags & CANNOT_CONNECT != 0,
+            recipient: match flags & HAS_RECIPIENT {
+                0 => None,
+                _ => Some(take_identity(&mut bytes)?.node()),
+            },
         })
     }
 }
@@ -110,6 +127,7 @@ mod tests {
             let check = Check {
                 hears_no_packets,
                 cannot_connect,
+                recipient: hears_no_packets.then(|| node.clone()),
                 ..Check::of(&node, 1234)
             };
             let bytes = check.encode();

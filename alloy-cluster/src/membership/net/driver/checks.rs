@@ -2,7 +2,8 @@
 //! port that is open for only one of TCP and UDP, and a clock that is off.
 //!
 //! Every 10 s a node asks the next member over a connection of its own. It also asks nodes whose packets do not arrive:
-//! members that were declared down, and the addresses to join while it is alone. Whoever answers is alive.
+//! members that were declared down, and the addresses to join while it is alone. A question to a member concerns no other
+//! process that has its address by now.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -37,7 +38,7 @@ pub(super) struct Checks {
     interval: Duration,
     last: Option<NodeName>,
     /// The members that were declared down, with the time at which this happened.
-    down: BTreeMap<NodeName, (SocketAddr, Instant)>,
+    down: BTreeMap<NodeName, (Node, Instant)>,
     /// The members to which this node's own last check could not connect. Only these are told so, or two members would
     /// repeat each other's report for ever.
     unreached: BTreeSet<SocketAddr>,
@@ -64,7 +65,8 @@ pub(super) struct Checked {
 /// A node that is asked.
 #[derive(Debug, Clone)]
 struct Asked {
-    name: Option<NodeName>,
+    /// `None` for an address to join.
+    member: Option<Node>,
     address: SocketAddr,
     /// True if its packets do not arrive.
     is_silent: bool,
@@ -100,7 +102,7 @@ impl Checks {
     pub(super) fn follow(&mut self, now: Instant, event: &ClusterEvent) -> Option<ClusterEvent> {
         match event {
             ClusterEvent::MemberDown(node) => {
-                self.down.insert(node.name.clone(), (node.address, now));
+                self.down.insert(node.name.clone(), (node.clone(), now));
                 self.offsets_ms.remove(&node.name);
                 None
             }
@@ -144,7 +146,7 @@ impl Driver {
         let is_member = |address| members.iter().any(|member| member.node.address == address);
         self.checks
             .down
-            .retain(|_, (address, at)| now < *at + DOWN_MEMORY && !is_member(*address));
+            .retain(|_, (node, at)| now < *at + DOWN_MEMORY && !is_member(node.address));
         self.checks.unreached.retain(|address| is_member(*address));
         for node in self.take_due(now, is_alone) {
             let (hello, keys, counters) =
@@ -152,7 +154,8 @@ impl Driver {
             let clock_ms = self.checks.clock_ms();
             let question = Check {
                 hears_no_packets: node.is_silent,
-                ..Check::of(&self.me, clock_ms)
+                recipient: node.member.clone(),
+                ..Check::of(&self.current_node(), clock_ms)
             };
             self.checks.running.spawn(async move {
                 let links_to_self = counters.links_to_self.load(Ordering::Relaxed);
@@ -174,7 +177,7 @@ impl Driver {
     fn take_due(&mut self, now: Instant, is_alone: bool) -> Vec<Asked> {
         let view = self.swim.view().clone();
         let member = |node: &Node| Asked {
-            name: Some(node.name.clone()),
+            member: Some(node.clone()),
             address: node.address,
             is_silent: false,
         };
@@ -201,10 +204,9 @@ impl Driver {
             .down
             .iter()
             .filter(|(_, (_, at))| now >= *at + DOWN_PATIENCE);
-        let down = down.map(|(name, (address, _))| Asked {
-            name: Some(name.clone()),
-            address: *address,
+        let down = down.map(|(_, (node, _))| Asked {
             is_silent: true,
+            ..member(node)
         });
         let candidates = self
             .checks
@@ -212,7 +214,7 @@ impl Driver {
             .iter()
             .filter(|address| is_alone && **address != self.me.address);
         let candidates = candidates.map(|address| Asked {
-            name: None,
+            member: None,
             address: *address,
             is_silent: true,
         });
@@ -243,8 +245,15 @@ impl Driver {
             // Something has changed in the meantime.
             return;
         }
+        if let (Some(member), Ok(answer)) = (&node.member, &result)
+            && !answer.as_ref().is_some_and(|answer| answer.is_from(member))
+        {
+            // Another process has the address now. If it is of this cluster, it finds the members by itself.
+            return;
+        }
+        let name = node.member.map(|member| member.name);
         let problem = |kind| PeerProblem {
-            name: node.name.clone(),
+            name: name.clone(),
             address: node.address,
             kind,
         };
@@ -271,7 +280,7 @@ impl Driver {
         } else {
             self.solve(node.address, &blocked(String::new()));
         }
-        if let (Some(answer), Some(name)) = (answer, &node.name) {
+        if let (Some(answer), Some(name)) = (answer, &name) {
             // The other node has read its clock between the question and the answer.
             let middle_ms = clock_ms as i64 + took.as_millis() as i64 / 2;
             self.compare_clocks(
@@ -322,6 +331,11 @@ impl Driver {
     /// Answers the question of another node.
     pub(super) fn answer_check(&mut self, question: &Check, answer: oneshot::Sender<Check>) {
         let address = question.address;
+        let plain = Check::of(&self.current_node(), self.checks.clock_ms());
+        if !question.recipient.iter().all(|node| plain.is_from(node)) {
+            let _gone = answer.send(plain);
+            return;
+        }
         if question.hears_no_packets {
             let (name, kind) = (Some(question.name.clone()), ProblemKind::PacketsBlocked);
             self.suspect_packets(
@@ -343,10 +357,16 @@ impl Driver {
         );
         let mine = Check {
             cannot_connect: is_blocked && self.checks.unreached.contains(&address),
-            ..Check::of(&self.me, self.checks.clock_ms())
+            ..plain
         };
         // The other node may have stopped waiting.
         let _gone = answer.send(mine);
+    }
+
+    /// Returns this node as the members know it. Its incarnation can have grown since its start.
+    fn current_node(&self) -> Node {
+        let member = self.swim.view().member(&self.me.name);
+        member.map_or(&self.me, |member| &member.node).clone()
     }
 
     /// Notes a node that only TCP reaches, and sends it a packet. If a split has just ended, or the node is of another

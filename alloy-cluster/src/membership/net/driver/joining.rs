@@ -13,6 +13,8 @@ use crate::membership::{ClusterEvent, Phase};
 const LONELY_REJOIN_INTERVAL: Duration = Duration::from_secs(1);
 /// Time without an answer from the addresses to join, after which an event reports this.
 const JOIN_PATIENCE: Duration = Duration::from_secs(3);
+/// Time in which only the addresses to join are contacted. Those of a hint are older, and may belong to namesakes by now.
+const HINT_DELAY: Duration = Duration::from_millis(500);
 /// The time that a program needs before its driver runs, and after the wait until its keys run.
 const START_TIME: Duration = Duration::from_secs(1);
 
@@ -41,13 +43,13 @@ impl Driver {
                 reason,
             });
         }
+        if self.expected.is_empty() || self.started.elapsed() >= HINT_DELAY {
+            self.follow_hint();
+        }
         if !self.lookups.is_empty() {
             return;
         }
         self.checks.candidates.clear();
-        if !self.swim.is_joined() && !self.hint.is_empty() {
-            self.swim.handle_join(Instant::now(), &self.hint);
-        }
         for (text, place) in self.join.clone() {
             let lookup = self.lookup;
             self.lookups.spawn(async move {
@@ -80,7 +82,29 @@ impl Driver {
                 }
             }
         }
+        if self
+            .expected
+            .iter()
+            .all(|place| self.unresolved.contains(place))
+        {
+            self.follow_hint();
+        }
         self.publish_lookups();
+    }
+
+    fn follow_hint(&mut self) {
+        if !self.swim.is_joined() && !self.hint.is_empty() {
+            self.swim.handle_hint(Instant::now(), &self.hint);
+        }
+    }
+
+    /// Returns true unless the places to join show that this node's cluster is elsewhere. Two clusters can have the same
+    /// names, such as `alloy-0`, and one can get an address of the other.
+    pub(super) fn may_be_of_own_cluster(&self, address: SocketAddr) -> bool {
+        let is_alone = self.swim.view().members().len() == 1;
+        self.expected.is_empty()
+            || self.checks.candidates.contains(&address)
+            || is_alone && self.started.elapsed() > JOIN_PATIENCE
     }
 
     pub(super) fn publish_lookups(&self) {
