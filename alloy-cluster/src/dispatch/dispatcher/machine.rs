@@ -350,6 +350,21 @@ impl Dispatcher {
         }
     }
 
+    /// Returns a stamp that no record after [`safe_end`](Dispatcher::safe_end) is older than, or `None` if there is no such record.
+    pub fn uncopied_since_ms(&self) -> Option<u64> {
+        let Some(own) = self.logs.get(&LogName::Own) else {
+            return Some(0);
+        };
+        let oldest_ms = own.log.cursor().oldest_stamp_ms?;
+        let copied_ms = own.copier.stream().map_or(0, |stream| stream.copied_ms());
+        (self.safe_end() < own.log.end()).then_some(oldest_ms.max(copied_ms))
+    }
+
+    /// Returns the other members that answer and have a backlog, each with the stamp of its oldest record.
+    pub fn oldest_of_members(&self, now: Instant) -> impl Iterator<Item = (&NodeName, u64)> {
+        self.context.backlogs.oldest_of_heard(now)
+    }
+
     /// Tells the other members which records this member has now. A member that gives up a key with undelivered records
     /// waits for [`is_announced`](Dispatcher::is_announced) before it calls
     /// [`Handover::handle_stopped`](crate::Handover::handle_stopped).

@@ -73,6 +73,17 @@ impl Backlogs {
             .map(|(_, other)| other)
     }
 
+    /// Returns those of the members that answer which have a backlog, each with the time of its oldest record.
+    pub(crate) fn oldest_of_heard(&self, now: Instant) -> impl Iterator<Item = (&NodeName, u64)> {
+        let heard = self
+            .present()
+            .filter(move |(name, _)| self.is_heard(now, name));
+        heard.filter_map(|(name, _)| {
+            let times = self.others[name].backlog.keys().map(|(_, time)| time);
+            Some((name, times.min()?))
+        })
+    }
+
     /// Returns true if the member answers, or has just reported.
     pub(crate) fn is_heard(&self, now: Instant, name: &NodeName) -> bool {
         let other = self.others.get(name);

@@ -12,7 +12,6 @@ use super::link::Link;
 use super::logs::Logs;
 use super::reading;
 use super::status::Watcher;
-use crate::refusals::answer::Obstacle;
 use crate::sending::client::Posted;
 use crate::sending::sender::{Sender, Sending};
 use crate::wal::endpoint_log::now_ms;
@@ -139,6 +138,9 @@ impl Dispatching {
                     {
                         log.delivery.oldest_first.among(&logs);
                     }
+                    if log.delivery.policy.has_samples {
+                        log.delivery.pacing.among(&logs);
+                    }
                     self.sending.insert(name, log.start());
                 }
             }
@@ -253,17 +255,8 @@ async fn probe(logs: Arc<Logs>, link: Link) {
         // No request will show that the outage is over.
         client.endpoint_status.takes();
     }
-    // A probe has no tenant and no content. So a refusal is no sign of an outage as long as no record is late.
-    let is_refused = matches!(
-        answer,
-        Posted::Later {
-            obstacle: Obstacle::Credentials
-                | Obstacle::Address
-                | Obstacle::Format
-                | Obstacle::Request,
-            ..
-        }
-    );
+    // A refusal is no sign of an outage as long as no record is late.
+    let is_refused = !answer.shows_outage();
     link.input(|dispatcher, now| {
         let is_healthy = !dispatcher.is_behind() && dispatcher.inability().is_none();
         dispatcher.handle_probed(now, is_answered || is_refused && is_healthy);

@@ -147,6 +147,17 @@ impl Logs {
         sum
     }
 
+    /// Returns the age of the oldest record that is neither delivered nor known to other members as a backlog.
+    pub(crate) fn uncopied_age(&self) -> Duration {
+        let since_ms = self
+            .link
+            .get()
+            .and_then(|link| link.lock().uncopied_since_ms());
+        let now_ms = self.own.endpoint_log.stamp_ms();
+        // Both stamps are rounded down.
+        Duration::from_millis(since_ms.map_or(0, |since_ms| now_ms.saturating_sub(since_ms) + 1))
+    }
+
     /// Returns the reason why the own log may take no more, if that is the space of the adopted logs, or of the data
     /// that is set aside.
     pub(crate) fn lack_of_room(&self) -> Option<String> {

@@ -72,6 +72,15 @@ pub(crate) enum Posted {
     },
 }
 
+impl Posted {
+    /// Returns true if this answer to an empty request shows an outage. A refusal does not, because the request has no
+    /// tenant and no content.
+    pub(crate) fn shows_outage(&self) -> bool {
+        use Obstacle::{Address, Credentials, Format, Request};
+        matches!(self, Posted::Later { obstacle, .. } if !matches!(obstacle, Credentials | Address | Format | Request))
+    }
+}
+
 /// The refused items of a request whose other items are stored.
 #[derive(Debug)]
 pub(crate) struct Rejected {

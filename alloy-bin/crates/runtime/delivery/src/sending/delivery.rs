@@ -23,6 +23,7 @@ pub(crate) use super::sent::{Closing, Failure, Refused, Sent};
 use crate::cluster::file_order::FileOrder;
 use crate::cluster::gate::Gate;
 use crate::cluster::oldest_first::OldestFirst;
+use crate::cluster::pacing::Pacing;
 use crate::refusals::answer::Obstacle;
 use crate::settings::options::Options;
 use crate::settings::policy::Protocol;
@@ -54,6 +55,7 @@ pub(crate) struct Delivery {
     pub(crate) policy: Policy,
     pub(crate) gate: Gate,
     pub(crate) oldest_first: OldestFirst,
+    pub(crate) pacing: Pacing,
     /// The records of shared files, if the log can have some.
     pub(crate) files: Option<FileOrder>,
     /// Cancelled when nothing more may be sent: tasks that wait for another try then end.
@@ -89,6 +91,7 @@ impl Delivery {
             policy,
             gate: Gate::default(),
             oldest_first: OldestFirst::default(),
+            pacing: Pacing::default(),
             closing: Pause::default(),
         }
     }

@@ -52,7 +52,7 @@ pub(crate) mod request;
 mod request_limit;
 pub(crate) mod request_size;
 pub(crate) mod routes;
-mod sample_times;
+pub(crate) mod sample_times;
 mod search;
 pub(crate) mod sender;
 pub(crate) mod sent;

@@ -13,15 +13,15 @@ use alloy_ownership::internal::lock;
 const LEAD_MS: i64 = 30 * 60 * 1000;
 /// Records that were accepted within this time are no backlog. Their samples differ because a source has another clock,
 /// and waiting for each of them would slow all others down.
-pub(super) const TOGETHER_MS: u64 = 10_000;
+pub(crate) const TOGETHER_MS: u64 = 10_000;
 
 /// The times of one record.
 #[derive(Clone, Copy)]
-pub(super) struct Times {
+pub(crate) struct Times {
     /// The time of its newest sample.
-    pub(super) sample_ms: i64,
+    pub(crate) sample_ms: i64,
     /// The time when the log accepted it.
-    pub(super) stamp_ms: u64,
+    pub(crate) stamp_ms: u64,
 }
 
 /// The records in the lanes of one tenant.

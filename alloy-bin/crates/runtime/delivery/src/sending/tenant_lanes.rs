@@ -204,6 +204,7 @@ impl TenantLanes {
         }
         let delivery = &self.log.delivery;
         let times = self.need(position, stamp_ms, &piece).times;
+        times.inspect(|times| delivery.pacing.handle_record(*times));
         let is_late = self.late.remove(&position);
         let index = if is_late {
             self.lanes.len() - 1

@@ -214,6 +214,52 @@ async fn a_dead_member_delays_only_its_own_lanes_and_is_reported() {
     .await;
 }
 
+/// The first member has twenty times the samples of the second, and the store refuses those that are an hour behind.
+#[tokio::test(flavor = "multi_thread")]
+async fn after_an_outage_of_hours_a_member_waits_for_another_unless_that_is_stuck() {
+    const MINUTE_MS: i64 = 60_000;
+    // The minute in which the second member gets its first target, and true if the first one cannot deliver.
+    for (first_minute, is_stuck) in [(0, false), (170, false), (0, true)] {
+        let mut world = World::new().await;
+        world.policy = Policy::default().with_series();
+        world.options.batching.max_items = 20;
+        let store = super::store::Store::of(&mut world).await;
+        store.refuse(|_| Some((503, "")));
+        store.delay(|_| Duration::from_millis(2));
+        let one = member(&world, "one", None, NO_COPIES).await;
+        let two = member(&world, "two", Some(&one), NO_COPIES).await;
+        let start_ms = crate::wal::endpoint_log::now_ms() as i64 - 180 * MINUTE_MS;
+        for (member, key, first, series) in [(&one, 1, 0, 20), (&two, 2, first_minute, 1)] {
+            let metric = if key == 1 { "large" } else { "small" };
+            let record = |minute| {
+                let time = start_ms + minute * MINUTE_MS;
+                let page = super::store::page(shared_lane(key), time, &[metric], series);
+                (time as u64, page)
+            };
+            let records = Vec::from_iter((first..180).map(record));
+            let log = &member.outbox.endpoint_log;
+            log.accept_stamped(&records).await.unwrap();
+        }
+        let _sending = [send(&one.outbox), send(&two.outbox)];
+        let knows_backlog = async || {
+            let dispatcher = two.destination().dispatcher();
+            let mut others = dispatcher.oldest_of_members(std::time::Instant::now());
+            others.next().map(drop)
+        };
+        eventually("the backlog is reported", knows_backlog).await;
+        let mut newest = 0;
+        store.refuse(move |sample| {
+            if is_stuck && sample.metric == "large" {
+                return Some((503, ""));
+            }
+            newest = sample.time.max(newest);
+            (sample.time < newest - 60 * MINUTE_MS).then_some((400, "out of bounds"))
+        });
+        let large = if is_stuck { 0 } else { 180 * 20 };
+        store.has(large + 180 - first_minute as usize).await;
+    }
+}
+
 /// A record in a lane stops the samples that are 30 minutes ahead of it. One that waits for another member may not do that.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_that_waits_for_another_member_holds_up_no_fresh_data() {

@@ -124,6 +124,7 @@ impl Delivery {
         if failure.may_be_size() {
             self.client.size.failed(items(batch) as usize);
         }
+        self.pacing.handle_failure();
         self.status().refuses(failure.obstacle, &failure.why);
         if !self.is_aside {
             self.client.routes.failed(failure.route.clone(), began);
@@ -138,7 +139,13 @@ impl Delivery {
         batch: &[Pending],
     ) -> Result<Posted, Closing> {
         let piece = &batch[0].piece;
-        let turn = self.oldest_first.wait(&self.endpoint_log);
+        let turn = async {
+            self.oldest_first.wait(&self.endpoint_log).await;
+            // The box keeps the future of a lane small.
+            if self.policy.has_samples && !lane.is_late {
+                Box::pin(self.pacing.wait(self, batch)).await;
+            }
+        };
         self.closing
             .run_until_cancelled(turn)
             .await
