@@ -33,11 +33,11 @@ struct Cluster {
 impl Cluster {
     /// Starts members with these values of the external label `zone`.
     async fn start(zones: [&str; MEMBERS]) -> Self {
-        Cluster::start_with(zones, "").await
+        Cluster::start_with(zones, "", "100ms").await
     }
 
-    /// Does the same, with this block in the receiver of remote write and in the service graph.
-    async fn start_with(zones: [&str; MEMBERS], block: &str) -> Self {
+    /// Does the same, with this block in the receiver of remote write and in the service graph, and this `batch_send_deadline`.
+    async fn start_with(zones: [&str; MEMBERS], block: &str, deadline: &str) -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let endpoint = Receiver::start().await.expect("a port");
         let addresses = free_addresses(3 * MEMBERS).expect("free ports");
@@ -53,7 +53,7 @@ impl Cluster {
                     (receivers[index], writes[index]),
                     zone,
                     block,
-                    &endpoint.write_url(),
+                    (&endpoint.write_url(), deadline),
                 ),
             )
             .expect("writable");
@@ -276,10 +276,36 @@ async fn remote_write_arrives_in_order_after_an_outage_and_goes_on_without_a_dea
     );
 }
 
+/// The owner has not sent the second three rounds when it ends. The sender always uses the first member.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn remote_write_is_neither_lost_nor_repeated_when_its_owner_dies_or_stops() {
+    for is_killed in [true, false] {
+        let mut cluster = Cluster::start_with(["a"; MEMBERS], "", "3s").await;
+        cluster.endpoint.refuse_out_of_order();
+        cluster.write(3, &[0]);
+        cluster.wait_for_written("a", 3);
+        // The first member learns of the delivery within a fifth of a second.
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        cluster.write(3, &[0]);
+        if is_killed {
+            cluster.members[2].kill().expect("it ends");
+        } else {
+            cluster.members[2].terminate(PATIENCE).expect("it ends");
+        }
+        cluster.write(2, &[0]);
+        cluster.wait_for_written("a", 8);
+        let counts = cluster.endpoint.counts();
+        assert_eq!(
+            (counts.duplicate_samples, counts.out_of_order_samples),
+            (0, 0)
+        );
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_pass_on_neither_samples_nor_spans_if_that_is_turned_off() {
     for (block, is_shared) in [("", true), ("clustering { enabled = false }", false)] {
-        let cluster = Cluster::start_with(["a"; MEMBERS], block).await;
+        let cluster = Cluster::start_with(["a"; MEMBERS], block, "100ms").await;
         let page = cluster.members[0].get("/metrics").expect("it answers");
         for (metric, component) in [
             ("alloy_receive_http_shared_samples_total", "receive_http"),
@@ -295,7 +321,7 @@ fn configuration(
     (receiver, write): (SocketAddr, SocketAddr),
     zone: &str,
     block: &str,
-    url: &str,
+    (url, deadline): (&str, &str),
 ) -> String {
     let (write_ip, write_port) = (write.ip(), write.port());
     let output = "metrics_flush_interval = \"500ms\"\noutput { metrics = [otelcol.exporter.prometheus.p.input] }";
@@ -354,7 +380,7 @@ prometheus.remote_write "w" {{
   external_labels = {{ zone = "{zone}" }}
   endpoint {{
     url = "{url}"
-    queue_config {{ batch_send_deadline = "100ms" }}
+    queue_config {{ batch_send_deadline = "{deadline}" }}
   }}
 }}
 "#

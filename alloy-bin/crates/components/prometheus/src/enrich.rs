@@ -154,6 +154,10 @@ impl Consumer<SampleBatch> for Receiver {
         self.now().next.destination()
     }
 
+    fn uncopied_age(&self) -> std::time::Duration {
+        self.now().next.uncopied_age()
+    }
+
     fn needs_types(&self) -> bool {
         self.now().next.needs_types()
     }

@@ -185,6 +185,10 @@ impl Consumer<SampleBatch> for Receiver {
         ))
     }
 
+    fn uncopied_age(&self) -> std::time::Duration {
+        self.now().next.uncopied_age()
+    }
+
     fn needs_types(&self) -> bool {
         self.now().next.needs_types()
     }

@@ -82,6 +82,11 @@ pub trait Consumer<B>: Send + Sync + 'static {
     /// owner's data does not arrive before its own.
     async fn flush(&self) {}
 
+    /// Returns the age of the oldest batch of samples that is neither delivered nor known to other members as a backlog.
+    fn uncopied_age(&self) -> Duration {
+        Duration::ZERO
+    }
+
     /// Describes where batches end up, and the labels that they get on their way. Members with the
     /// same description write the same series, so one of them can write for the others. The text may
     /// contain secrets. `None` means that it is not known now, because a component is being replaced.

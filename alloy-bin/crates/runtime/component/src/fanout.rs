@@ -64,6 +64,15 @@ impl<B: Sync + 'static> Fanout<B> {
         }
     }
 
+    /// Returns the highest [`Consumer::uncopied_age`] of the receivers.
+    pub fn uncopied_age(&self) -> std::time::Duration {
+        let ages = self
+            .receivers
+            .iter()
+            .map(|receiver| receiver.uncopied_age());
+        ages.max().unwrap_or_default()
+    }
+
     /// Describes the destinations of all receivers; see [`Consumer::destination`].
     pub fn destination(&self) -> Option<String> {
         self.receivers

@@ -1,11 +1,15 @@
 //! [`OneWriter`]: passes pushed data to the members that own its series, so that each series has one writer, whichever
-//! members its samples reach. `one_writer/writers.rs` has the members that can write for each other.
+//! members its samples reach. `one_writer/writers.rs` has the members that can write for each other, and
+//! `retained.rs` and `repeating.rs` the data that must not be lost with an owner.
 //!
 //! ```text
 //! request: 0, status, name of the sender       reply: status
 //!          1, destination (8 bytes), data             the component's own, usually nothing
+//!          2                                          the age of the oldest data that only this member has, in ms (4 bytes)
 //! ```
 
+mod repeating;
+mod retained;
 mod writers;
 
 use std::collections::HashSet;
@@ -19,6 +23,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use self::retained::Retained;
 use self::writers::{Ability, Status, Writers};
 use crate::{ConsumeError, inherit};
 use alloy_ownership::{Ownership, REQUEST_BYTES_MAX, Recipient, Relay, Route, Undelivered};
@@ -37,12 +42,23 @@ const PAUSES_MS: [u64; 4] = [20, 50, 150, 400];
 /// The first byte of a request: its content.
 const STATUS: u8 = 0;
 const DATA: u8 = 1;
+const AGE: u8 = 2;
+/// The bytes of a request before its data.
+const DATA_HEAD_BYTES: usize = 9;
 
 /// The part of a component that writes the series of this member, and knows the format of its data.
 #[async_trait]
 pub trait LocalWriter: Send + Sync + 'static {
     /// A message, or a part of one. It is cheap to clone.
     type Data: Clone + Send + Sync + 'static;
+
+    /// True if data that is written twice changes no value. It is then repeated if its owner dies before it is safe.
+    const IS_REPEATABLE: bool = false;
+
+    /// Returns the [`uncopied_age`](crate::Consumer::uncopied_age) of the receivers. Only repeatable data needs it.
+    fn uncopied_age(&self) -> Duration {
+        Duration::ZERO
+    }
 
     /// Returns a hash of all settings that determine the series and their endpoints, unless a receiver is being replaced.
     fn destination(&self) -> Option<u64>;
@@ -105,6 +121,10 @@ pub struct OneWriter<L> {
     unnotified: Notify,
     /// Notified when series may have moved.
     moved: Notify,
+    /// Notified when the first data is retained, and when some becomes an orphan.
+    retention_changed: Notify,
+    /// Held while orphans are repeated.
+    repeating: tokio::sync::Mutex<()>,
     /// Items that other members have taken, and that were taken from them.
     sent: AtomicU64,
     received: AtomicU64,
@@ -112,6 +132,7 @@ pub struct OneWriter<L> {
 
 struct State {
     writers: Writers,
+    retained: Retained,
     /// The number of the view that `writers` knows.
     epoch: Option<u64>,
     /// The last plan, with the number of changes of `writers` at that time.
@@ -123,6 +144,24 @@ struct Plan {
     /// `None` if no other member can be an owner.
     route: Option<Route>,
     share: Share,
+}
+
+/// A message on its way to the owners.
+struct Passing<D> {
+    /// The parts that no owner has taken yet.
+    rest: Vec<D>,
+    deadline: Instant,
+    pauses_ms: &'static [u64],
+}
+
+impl<D> Passing<D> {
+    fn new(data: D) -> Self {
+        Passing {
+            rest: vec![data],
+            deadline: Instant::now() + PATIENCE,
+            pauses_ms: &PAUSES_MS,
+        }
+    }
 }
 
 /// The reason why an owner has not taken a part of a message.
@@ -149,11 +188,14 @@ impl<L: LocalWriter> OneWriter<L> {
             local,
             state: Mutex::new(State {
                 writers,
+                retained: Retained::default(),
                 epoch: None,
                 plan: None,
             }),
             unnotified: Notify::new(),
             moved: Notify::new(),
+            retention_changed: Notify::new(),
+            repeating: tokio::sync::Mutex::default(),
             sent: AtomicU64::new(0),
             received: AtomicU64::new(0),
         })
@@ -167,28 +209,41 @@ impl<L: LocalWriter> OneWriter<L> {
     /// Returns when the owners have taken all of the data. After an error, some may have taken their parts, and a repeated
     /// message gives them the same samples again.
     pub async fn pass_on(&self, data: &L::Data) -> Result<(), ConsumeError> {
-        let deadline = Instant::now() + PATIENCE;
-        let mut pauses = PAUSES_MS.into_iter().map(Duration::from_millis);
-        let mut rest = vec![data.clone()];
-        while !rest.is_empty() {
+        let mut passing = Passing::new(data.clone());
+        while !passing.rest.is_empty() {
+            // IMPORTANT: The plan comes first. One without a dead member must not be used before that member's data is repeated.
             let plan = self.plan();
-            let mut refusal = None;
-            for (part, failure) in self.offer(&plan, std::mem::take(&mut rest), deadline).await {
-                match failure {
-                    Failure::Silent(error) => return Err(error),
-                    Failure::Refused(error) => refusal = Some(error),
-                    Failure::Moved => {}
-                }
-                rest.push(part);
+            if L::IS_REPEATABLE && self.first_orphan().is_some() {
+                self.repeat_orphans().await?;
+            } else {
+                self.advance(&mut passing, &plan).await?;
             }
-            if let Some(error) = refusal {
-                // Without another member, no pause can help.
-                let has_others = plan.route.is_some() || self.plan().route.is_some();
-                let Some(pause) = pauses.next().filter(|_| has_others) else {
-                    return Err(error);
-                };
-                tokio::time::sleep(pause).await;
+        }
+        Ok(())
+    }
+
+    /// Offers the rest of a message to its owners once, and pauses after a refusal.
+    async fn advance(
+        &self,
+        passing: &mut Passing<L::Data>,
+        plan: &Plan,
+    ) -> Result<(), ConsumeError> {
+        let (parts, mut refusal) = (std::mem::take(&mut passing.rest), None);
+        for (part, failure) in self.offer(plan, parts, passing.deadline).await {
+            match failure {
+                Failure::Silent(error) => return Err(error),
+                Failure::Refused(error) => refusal = Some(error),
+                Failure::Moved => {}
             }
+            passing.rest.push(part);
+        }
+        if let Some(error) = refusal {
+            // Without another member, no pause can help.
+            let has_others = plan.route.is_some() || self.plan().route.is_some();
+            let Some(pause_ms) = passing.pauses_ms.split_off_first().filter(|_| has_others) else {
+                return Err(error);
+            };
+            tokio::time::sleep(Duration::from_millis(*pause_ms)).await;
         }
         Ok(())
     }
@@ -213,8 +268,12 @@ impl<L: LocalWriter> OneWriter<L> {
             () = stop.cancelled() => {}
             () = self.tell_members() => {}
             () = flushing => {}
+            () = self.follow_retained() => {}
         }
         self.with(Writers::handle_stop);
+        if L::IS_REPEATABLE {
+            self.say_goodbye().await;
+        }
     }
 
     async fn tell_members(self: &Arc<Self>) {
@@ -275,12 +334,25 @@ impl<L: LocalWriter> OneWriter<L> {
             state
                 .writers
                 .set_members(&members, route.others().count(), now);
+            state.retained.set_members(&members);
+            if state.retained.first_orphan().is_some() {
+                self.retention_changed.notify_one();
+            }
         }
         if let Some(until) = state.writers.handle_tick(now) {
             self.local.handle_stall(until);
         }
         let result = work(&mut state, route, now);
         if state.writers.changes() != changes {
+            let State {
+                writers, retained, ..
+            } = &mut *state;
+            for member in retained.poll_members(now) {
+                // A member that stops in order delivers its WAL, or hands it over.
+                if writers.running_incarnation(&member).is_none() {
+                    retained.release(&member, now);
+                }
+            }
             self.unnotified.notify_one();
             self.moved.notify_one();
         }
@@ -353,7 +425,7 @@ impl<L: LocalWriter> OneWriter<L> {
             requests.spawn(inherit(async move {
                 let reply =
                     tokio::time::timeout_at(deadline.into(), relay.ask(&member, &request)).await;
-                (member, part, reply.ok())
+                (member, part, request, reply.ok())
             }));
         }
         for part in own {
@@ -361,9 +433,14 @@ impl<L: LocalWriter> OneWriter<L> {
                 failed.push((part, Failure::Refused(error)));
             }
         }
-        for (member, part, reply) in requests.join_all().await {
-            if let Err(failure) = self.handle_reply(&member, &part, reply) {
-                failed.push((part, failure));
+        while let Some(ended) = requests.join_next().await {
+            let (member, part, request, reply) = alloy_system::finished(ended);
+            match self.handle_reply(&member, &part, reply) {
+                Ok(()) if L::IS_REPEATABLE => {
+                    self.retain(&member, Bytes::copy_from_slice(&request[DATA_HEAD_BYTES..]));
+                }
+                Ok(()) => {}
+                Err(failure) => failed.push((part, failure)),
             }
         }
         failed
@@ -445,6 +522,7 @@ impl<L: LocalWriter> Recipient for OneWriter<L> {
     async fn receive_and_reply(&self, mut content: Bytes) -> Result<Bytes, String> {
         match content.try_get_u8() {
             Ok(DATA) => self.take(content).await,
+            Ok(AGE) => Ok(self.encode_age()),
             Ok(STATUS) => {
                 let status = Status::decode(&mut content).ok_or("the status cannot be read")?;
                 let member = String::from_utf8_lossy(&content);

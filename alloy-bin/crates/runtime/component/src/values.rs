@@ -156,6 +156,12 @@ impl<B: Shown + Sync + 'static> Consumer<B> for Gate<B> {
         }
     }
 
+    fn uncopied_age(&self) -> Duration {
+        // The component that replaces this one opens its WAL.
+        let now = self.inside.borrow().clone();
+        now.map_or(Duration::MAX, |consumer| consumer.uncopied_age())
+    }
+
     fn destination(&self) -> Option<String> {
         let now = self.inside.borrow().clone();
         now?.destination()

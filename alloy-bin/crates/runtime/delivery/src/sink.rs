@@ -159,6 +159,12 @@ impl<S: Sink> Consumer<S::Batch> for Input<S> {
         self.0.endpoints().flush().await;
     }
 
+    fn uncopied_age(&self) -> std::time::Duration {
+        let endpoints = self.0.endpoints().iter();
+        let ages = endpoints.map(|(outbox, _)| outbox.logs.uncopied_age());
+        ages.max().unwrap_or_default()
+    }
+
     fn destination(&self) -> Option<String> {
         self.0.destination()
     }

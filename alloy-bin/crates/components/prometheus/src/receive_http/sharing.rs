@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -100,6 +101,12 @@ impl Forwarder {
 #[async_trait]
 impl LocalWriter for Forwarder {
     type Data = Batches;
+
+    const IS_REPEATABLE: bool = true;
+
+    fn uncopied_age(&self) -> Duration {
+        self.next.get().uncopied_age()
+    }
 
     fn destination(&self) -> Option<u64> {
         Some(XxHash3_64::oneshot(

@@ -255,6 +255,20 @@ impl Writers {
             .collect()
     }
 
+    /// Returns the other members that have the component, with their incarnations.
+    pub(super) fn with_component(&self) -> Vec<(String, u64)> {
+        let peers = self.peers.iter().filter(|(_, peer)| peer.status.is_some());
+        peers
+            .map(|(name, peer)| (name.clone(), peer.incarnation))
+            .collect()
+    }
+
+    /// Returns the incarnation of another member, unless it is gone or its component has stopped.
+    pub(super) fn running_incarnation(&self, name: &str) -> Option<u64> {
+        let peer = self.peers.get(name)?;
+        (peer.status?.ability != Ability::Stopped).then_some(peer.incarnation)
+    }
+
     /// Returns the number of members with another destination.
     pub(super) fn different(&self) -> usize {
         let statuses = self.peers.values().filter_map(|peer| peer.status);
