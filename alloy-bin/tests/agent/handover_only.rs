@@ -59,20 +59,43 @@ fn post(address: SocketAddr, path: &str, body: &str) {
 
 #[test]
 fn each_agent_scrapes_all_targets_in_spite_of_a_clustering_block() {
-    check_scrapes("clustering {; enabled = true; fallback = true; }", 24);
+    check_scrapes(
+        "clustering {; enabled = true; fallback = true; }",
+        "NAME",
+        24,
+    );
 }
 
 #[test]
 #[cfg(feature = "sums")]
 fn the_agents_share_the_targets_that_they_add_up_unless_that_is_turned_off() {
     let sum = "aggregate {; match = \"up\"; without = [\"instance\"]; }";
-    check_scrapes(sum, 12);
-    check_scrapes(&format!("{sum}; clustering {{; enabled = true; }}"), 12);
-    check_scrapes(&format!("{sum}; clustering {{; enabled = false; }}"), 24);
+    check_scrapes(sum, "all", 12);
+    check_scrapes(
+        &format!("{sum}; clustering {{; enabled = true; }}"),
+        "all",
+        12,
+    );
+    check_scrapes(
+        &format!("{sum}; clustering {{; enabled = false; }}"),
+        "NAME",
+        24,
+    );
 }
 
-/// Lets two agents scrape 12 targets with these arguments, and checks the number of targets that they have together.
-fn check_scrapes(arguments: &str, expected: u32) {
+#[test]
+#[cfg(feature = "sums")]
+fn agents_with_their_names_in_an_external_label_each_add_up_all_targets() {
+    check_scrapes(
+        "aggregate {; match = \"up\"; without = [\"instance\"]; }",
+        "NAME",
+        24,
+    );
+}
+
+/// Lets two agents scrape 12 targets with these arguments and this external label, and checks the number of targets that they
+/// have together. `NAME` stands for the agent's name.
+fn check_scrapes(arguments: &str, label: &str, expected: u32) {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let targets = runtime
         .block_on(Targets::start(12, 1))
@@ -81,7 +104,7 @@ fn check_scrapes(arguments: &str, expected: u32) {
     let text = format!(
         "prometheus.scrape \"all\" {{; targets = {}; forward_to = [prometheus.remote_write.a.receiver]; \
          scrape_interval = \"1s\"; scrape_timeout = \"1s\"; {arguments}; }}; \
-         prometheus.remote_write \"a\" {{; external_labels = {{agent = \"NAME\"}}; endpoint {{; url = {:?}; }}; }}; ",
+         prometheus.remote_write \"a\" {{; external_labels = {{agent = {label:?}}}; endpoint {{; url = {:?}; }}; }}; ",
         targets.to_configuration(),
         store.write_url()
     );

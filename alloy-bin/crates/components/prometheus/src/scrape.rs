@@ -21,6 +21,7 @@ use alloy_scraping::internal::{Arrival, GivenTarget, JobTargets, Preparation, Ta
 use alloy_scraping::scraper::{Clustering, Options, Pace, Scraper};
 use alloy_scraping::{NamePolicy, SeriesRules, Spec, SpecError};
 use alloy_sums::internal::{Reduction, Trial};
+use alloy_sums::sharing_for;
 
 /// The arguments of the block.
 pub struct Arguments {
@@ -185,8 +186,11 @@ impl Component for Scrape {
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
-        let scraper = Scraper::new(&context, arguments.clustering.sharing)?;
-        let reduction = Reduction::new(&context, arguments.clustering.sharing);
+        let asked = arguments.clustering.sharing;
+        let sharing =
+            sharing_for(asked, &arguments.forward_to, &context.ownership).unwrap_or(asked);
+        let scraper = Scraper::new(&context, sharing)?;
+        let reduction = Reduction::new(&context, sharing);
         let Context { id, health, .. } = context;
         let scrape = Scrape {
             id,
@@ -211,7 +215,10 @@ impl Component for Scrape {
     }
 
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
-        self.scraper.check(arguments.clustering.sharing)?;
+        let (asked, ownership) = (arguments.clustering.sharing, self.scraper.ownership());
+        if let Some(sharing) = sharing_for(asked, &arguments.forward_to, ownership) {
+            self.scraper.check(sharing)?;
+        }
         long_work(|| self.apply(arguments));
         Ok(())
     }

@@ -204,6 +204,11 @@ impl Scraper {
         Ok(())
     }
 
+    /// Returns the ownership of the agent.
+    pub fn ownership(&self) -> &Ownership {
+        &self.ownership
+    }
+
     /// Returns the labels that name the zones of the targets.
     pub fn zone_labels(&self) -> &ZoneLabels {
         &self.zone_labels

@@ -19,6 +19,7 @@
 //! | `budgets.rs`, `target/admission.rs` | the room of each group; the series that get it |
 //! | `unit.rs`, `growth.rs` | the series that belong together; the metric and label that grow |
 //! | `state.rs`, `state_file.rs` | a target's state for its next owner, and for a restart |
+//! | `replicas.rs` | the pods of a Deployment that share no targets |
 //! | `problems.rs` | the entries for `alloy doctor` |
 //!
 //! Invariant: an increase lies between two values of a series, and only one run of the target has both.
@@ -37,6 +38,7 @@ mod plan;
 mod problems;
 mod reducer;
 mod reduction;
+mod replicas;
 mod rule;
 mod schedule;
 mod state;
@@ -46,6 +48,8 @@ mod target;
 mod unit;
 mod way_out;
 mod written;
+
+pub use replicas::sharing_for;
 
 /// Items for the agent's other crates. They are no API, and may change in any version.
 #[doc(hidden)]

@@ -21,6 +21,7 @@ use alloy_formats::telemetry::{Page, write_metrics};
 use alloy_kube_client::Api;
 use alloy_scraping::scraper::Scraper;
 use alloy_sums::internal::Reduction;
+use alloy_sums::sharing_for;
 
 /// The time during which changes are collected before they are processed together.
 const COLLECT: Duration = Duration::from_millis(500);
@@ -67,9 +68,12 @@ impl<M: Monitors> Component for Operator<M> {
         // No request is sent before `run`, but the server's address must be known.
         Api::shared(&arguments.access)?;
         context.health.discovering();
+        let asked = arguments.clustering.sharing;
+        let sharing =
+            sharing_for(asked, &arguments.forward_to, &context.ownership).unwrap_or(asked);
         Ok(Operator {
-            scraper: Scraper::new(&context, arguments.clustering.sharing)?,
-            reduction: Reduction::new(&context, arguments.clustering.sharing),
+            scraper: Scraper::new(&context, sharing)?,
+            reduction: Reduction::new(&context, sharing),
             id: context.id,
             health: context.health,
             arguments: Current::new(arguments),
@@ -89,7 +93,10 @@ impl<M: Monitors> Component for Operator<M> {
     }
 
     fn update(&self, arguments: Arguments<M>) -> anyhow::Result<()> {
-        self.scraper.check(arguments.clustering.sharing)?;
+        let (asked, ownership) = (arguments.clustering.sharing, self.scraper.ownership());
+        if let Some(sharing) = sharing_for(asked, &arguments.forward_to, ownership) {
+            self.scraper.check(sharing)?;
+        }
         Api::shared(&arguments.access)?;
         self.arguments.set(arguments);
         self.updated.notify_one();
