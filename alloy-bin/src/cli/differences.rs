@@ -119,7 +119,7 @@ const DIFFERENCES: &[(&str, When, &str)] = &[
     (
         "loki.secretfilter",
         When::Always,
-        "The rules are fewer and written anew, so other texts may be hidden",
+        "The rules are fewer and written anew, so other texts may be hidden. A secret is hidden whole, unless `redact_percent` is set",
     ),
     (
         "stage.cri",

@@ -73,7 +73,7 @@ impl Decode for Arguments {
         if !(0.0..=1.0).contains(&rate) {
             body.error_at("rate", "must be from 0 to 1");
         }
-        let percent: u64 = body.optional("redact_percent", 80);
+        let percent: u64 = body.optional("redact_percent", 100);
         let texts: Vec<String> = body.optional("allowlist", Vec::new());
         let mut allowed = Vec::new();
         for text in texts {
@@ -95,7 +95,7 @@ impl Decode for Arguments {
             redact_percent: if (1..=100).contains(&percent) {
                 percent as usize
             } else {
-                80
+                100
             },
             shown: body.optional("partial_mask", 0),
             origin_label: body.optional("origin_label", String::new()),
@@ -374,9 +374,9 @@ mod tests {
     fn secrets_are_replaced_as_the_arguments_say() {
         let check =
             |arguments: Json, expected: &str| assert_eq!(redacted(arguments, LINE), expected);
-        check(json!({}), "a AKIA... b AKIA...");
-        check(json!({"redact_percent": 100}), "a REDACTED b REDACTED");
-        check(json!({"redact_percent": 0}), "a AKIA... b AKIA...");
+        check(json!({}), "a REDACTED b REDACTED");
+        check(json!({"redact_percent": 80}), "a AKIA... b AKIA...");
+        check(json!({"redact_percent": 0}), "a REDACTED b REDACTED");
         check(
             json!({"redact_with": "<$SECRET_NAME>"}),
             "a <aws-access-token> b <aws-access-token>",
@@ -396,7 +396,7 @@ mod tests {
         check(json!({"types": ["github"]}), LINE);
         check(
             json!({"rate": 0.5, "types": ["aws"]}),
-            "a AKIA... b AKIA...",
+            "a REDACTED b REDACTED",
         );
         let hash = redacted(
             json!({"redact_with": "$SECRET_HASH"}),
