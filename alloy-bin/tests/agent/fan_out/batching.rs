@@ -12,6 +12,7 @@ use serde_json::json;
 use super::*;
 
 const ITEMS: usize = 24;
+const LANE: u64 = 7;
 const TIME_MS: i64 = 1_700_000_000_000;
 
 /// The components whose job is to combine items.
@@ -113,6 +114,12 @@ async fn the_result_does_not_depend_on_batches() {
         let items: Vec<Item> = (0..ITEMS).map(|id| (id, random.index(3))).collect();
         let singly = result(between, items.chunks(1).collect()).await;
         assert!(singly.len() >= ITEMS / 4, "{between:?}: {singly:?}");
+        // Without its lane, the next owner of a target would not wait for the backlog of an exporter.
+        let has_lane = |item: &String| item.ends_with(&format!("{:?})", Some(LANE)));
+        assert!(
+            between.1 != POINTS || between.2 != POINTS || singly.iter().all(has_lane),
+            "{between:?}"
+        );
         let cut = items.chunk_by(|_, _| random.below(6) > 0).collect();
         assert_eq!(result(between, cut).await, singly, "{between:?}");
     }
@@ -212,7 +219,11 @@ async fn send(source: &Source, kind: Kind, items: &[Item]) -> Result<(), Consume
             let profiles = items.iter().map(profile).collect();
             source.profiles.hand_on(&ProfileBatch { profiles }).await
         }
-        Kind::Otlp(signal) => source.otlp.hand_on(&otlp(signal, items)).await,
+        Kind::Otlp(signal) => {
+            let mut batch = otlp(signal, items);
+            batch.shared_lane = (kind == POINTS).then_some(LANE);
+            source.otlp.hand_on(&batch).await
+        }
     }
 }
 
@@ -349,6 +360,7 @@ impl Consumer<OtlpBatch> for Recorder {
                 item.scope_name(),
                 item.name(),
                 texts(&item.attributes),
+                batch.shared_lane,
             ));
         });
         Ok(())

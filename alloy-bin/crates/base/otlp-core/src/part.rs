@@ -24,7 +24,11 @@ pub fn join_otlp(batches: &[OtlpBatch]) -> Option<OtlpBatch> {
         .iter()
         .for_each(|batch| body.extend_from_slice(&batch.body));
     let items = batches.iter().map(|batch| batch.items).sum();
-    Some(OtlpBatch::new(first.signal, body.into(), items))
+    let is_common = |lane: &u64| rest.iter().all(|batch| batch.shared_lane == Some(*lane));
+    Some(OtlpBatch {
+        shared_lane: first.shared_lane.filter(is_common),
+        ..OtlpBatch::new(first.signal, body.into(), items)
+    })
 }
 
 /// Returns the items `from..to` of a batch, with the resource, scope and metric to which they
@@ -35,11 +39,11 @@ pub fn otlp_part(batch: &OtlpBatch, from: u32, to: u32) -> OtlpBatch {
     let wanted = &|first: u32, last: u32| last.min(to).saturating_sub(first.max(from));
     let mut window = Window { wanted, at: 0 };
     window.copy(schema::request(batch.signal), &batch.body, &mut out);
-    OtlpBatch::new(
-        batch.signal,
-        Bytes::from(out),
-        to.min(batch.items).saturating_sub(from),
-    )
+    let items = to.min(batch.items).saturating_sub(from);
+    OtlpBatch {
+        shared_lane: batch.shared_lane,
+        ..OtlpBatch::new(batch.signal, Bytes::from(out), items)
+    }
 }
 
 /// Returns the message with the items at these places, which are in ascending order.

@@ -404,6 +404,7 @@ fn finish(batch: &OtlpBatch, request: &Message<'_>) -> Result<OtlpBatch, Fault> 
         checked.map_err(|error| Fault::from(format!("the changed message is {error}")))?;
     Ok(OtlpBatch {
         dropped: Arc::clone(&batch.dropped),
+        shared_lane: batch.shared_lane,
         ..checked
     })
 }

@@ -257,10 +257,11 @@ async fn fill(
         sent.fetch_add(1, Ordering::Relaxed);
         // A sender that no longer waits has given up, and will send its message again.
         all.retain(|waiting| waiting.attempt == Attempt::Last || !waiting.answer.is_closed());
-        // A refusal means something else for each kind of attempt, so only messages of one kind are joined.
-        while let Some(attempt) = all.first().map(|waiting| waiting.attempt) {
+        // A refusal means something else for each kind of attempt, and each shared lane has its own order in a cluster.
+        let kind = |waiting: &Waiting| (waiting.attempt, waiting.batch.shared_lane);
+        while let Some(first @ (attempt, _)) = all.first().map(kind) {
             let same = all
-                .extract_if(.., |waiting| waiting.attempt == attempt)
+                .extract_if(.., |waiting| kind(waiting) == first)
                 .collect();
             attempt.scope(send(sizes, shared, same)).await;
         }

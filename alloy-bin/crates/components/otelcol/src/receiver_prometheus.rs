@@ -13,7 +13,7 @@ use alloy_component::{
     Component, ConsumeError, Consumer, Context, ExportType, Flow, MetricsReceiver, discard, export,
 };
 use alloy_config::{Body, Decode, Value};
-use alloy_formats::telemetry::{Collect, Page, SampleBatch, Signal, metrics};
+use alloy_formats::telemetry::{Collect, Page, SampleBatch, Signal, is_shared_lane, metrics};
 use alloy_otlp_core::prometheus_to_otlp;
 
 /// The arguments of `otelcol.receiver.prometheus`.
@@ -96,7 +96,8 @@ impl Consumer<SampleBatch> for Bridge {
         if next.is_empty() {
             return Ok(());
         }
-        let (metrics, dropped) = prometheus_to_otlp(batch, env!("CARGO_PKG_VERSION"));
+        let (mut metrics, dropped) = prometheus_to_otlp(batch, env!("CARGO_PKG_VERSION"));
+        metrics.shared_lane = Some(batch.lane()).filter(|lane| is_shared_lane(*lane));
         if metrics.items > 0 {
             next.hand_on(&metrics).await?;
         }

@@ -239,10 +239,10 @@ impl Shared {
         self,
         member: Option<String>,
         part: OtlpBatch,
-    ) -> Result<(), (OtlpBatch, Refusal)> {
+    ) -> Result<(), (Box<OtlpBatch>, Refusal)> {
         let Some(member) = member else {
             let taken = self.here.take(&part).await;
-            return taken.map_err(|error| (part, Refusal::Here(error)));
+            return taken.map_err(|error| (Box::new(part), Refusal::Here(error)));
         };
         let request = [&[SPANS][..], &part.body].concat();
         match self.relay.send(&member, &request).await {
@@ -253,7 +253,7 @@ impl Shared {
                     .fetch_add(part.items.into(), Ordering::Relaxed);
                 Ok(())
             }
-            Err(error) => Err((part, Refusal::There(member, error))),
+            Err(error) => Err((Box::new(part), Refusal::There(member, error))),
         }
     }
 }
@@ -304,7 +304,7 @@ impl Consumer<OtlpBatch> for Shared {
                             .metrics
                             .repeated
                             .fetch_add(part.items.into(), Ordering::Relaxed);
-                        rest.push(part);
+                        rest.push(*part);
                         refusal = refusal.or(reason.error(&self.here.id));
                     }
                 }

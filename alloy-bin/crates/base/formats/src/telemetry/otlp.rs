@@ -46,6 +46,8 @@ pub struct OtlpBatch {
     /// The address of the client that has sent the message. It is not known if the message was made
     /// here or of several others.
     pub client: Option<IpAddr>,
+    /// The [shared lane](super::shared_lane) of the samples that the message was made of, if they have one owner in a cluster.
+    pub shared_lane: Option<u64>,
 }
 
 impl OtlpBatch {
@@ -57,6 +59,7 @@ impl OtlpBatch {
             items,
             dropped: Arc::default(),
             client: None,
+            shared_lane: None,
         }
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use twox_hash::XxHash64;
 
 use alloy_formats::proto::otlp::export_request;
-use alloy_formats::telemetry::{OtlpBatch, Signal, lane_key};
+use alloy_formats::telemetry::{OtlpBatch, Signal, lane_key, pushed_lane};
 use alloy_formats::wire::Fields;
 use alloy_otlp_core::internal::STREAM_ATTRIBUTES;
 use alloy_otlp_core::{count_otlp_items, first_resource, for_each_otlp_resource};
@@ -14,7 +14,25 @@ use alloy_otlp_core::{count_otlp_items, first_resource, for_each_otlp_resource};
 const SERIES_ATTRIBUTES: [&str; 3] = ["service.namespace", "service.name", "service.instance.id"];
 
 /// Returns one part for each queue that the message needs, with the lane of the part's first resource.
+///
+/// The parts of a shared target get shared lanes, so its next owner waits for them. Their queues stay the same, because the
+/// WAL can have older points of the same series from before clustering was switched on.
 pub(super) fn split(batch: &OtlpBatch, queues: usize) -> Vec<(u64, OtlpBatch)> {
+    let mut parts = split_by_resource(batch, queues);
+    if let Some(shared) = batch
+        .shared_lane
+        .filter(|_| batch.signal == Signal::Metrics)
+    {
+        let queues = queues as u64;
+        let first = lane_key(shared) / queues * queues;
+        for (lane, _) in &mut parts {
+            *lane = pushed_lane(first + lane_key(*lane) % queues);
+        }
+    }
+    parts
+}
+
+fn split_by_resource(batch: &OtlpBatch, queues: usize) -> Vec<(u64, OtlpBatch)> {
     let names: &[&str] = match batch.signal {
         Signal::Metrics => &SERIES_ATTRIBUTES,
         Signal::Logs => &STREAM_ATTRIBUTES,
@@ -62,9 +80,10 @@ mod tests {
     use alloy_otlp_core::otlp_from_json;
 
     use super::*;
+    use alloy_formats::telemetry::{is_shared_lane, shared_lane};
 
     /// Returns the queue of each service. The resources also have an attribute that differs from batch to batch.
-    fn queues(signal: Signal, services: &[u32]) -> BTreeMap<String, u64> {
+    fn queues(signal: Signal, services: &[u32], shared_lane: Option<u64>) -> BTreeMap<String, u64> {
         let (list, items) = match signal {
             Signal::Logs => ("resourceLogs", r#""scopeLogs":[{"logRecords":[{}]}]"#),
             _ => (
@@ -85,9 +104,14 @@ mod tests {
         };
         let resources = Vec::from_iter(services.iter().map(resource)).join(",");
         let text = format!(r#"{{"{list}":[{resources}]}}"#);
-        let parts = split(
-            &otlp_from_json(signal, text.as_bytes(), 1 << 20).unwrap(),
-            10,
+        let mut batch = otlp_from_json(signal, text.as_bytes(), 1 << 20).unwrap();
+        batch.shared_lane = shared_lane;
+        let parts = split(&batch, 10);
+        let is_shared = shared_lane.is_some() && signal == Signal::Metrics;
+        assert!(
+            parts
+                .iter()
+                .all(|(lane, _)| is_shared_lane(*lane) == is_shared)
         );
         assert_eq!(parts.iter().map(|(_, part)| part.items).sum::<u32>(), 40);
         assert!((2..=10).contains(&parts.len()));
@@ -105,7 +129,9 @@ mod tests {
     fn a_service_has_the_same_queue_in_every_batch() {
         for signal in [Signal::Metrics, Signal::Logs] {
             let (up, down) = (Vec::from_iter(0..40), Vec::from_iter((0..40).rev()));
-            assert_eq!(queues(signal, &up), queues(signal, &down));
+            for lane in [None, Some(shared_lane(12_345))] {
+                assert_eq!(queues(signal, &up, None), queues(signal, &down, lane));
+            }
         }
     }
 }
