@@ -19,6 +19,10 @@ GROUP = "monitoring.coreos.com"
 MIMIR, LOKI = "/prometheus/config/v1/rules", "/loki/api/v1/rules"
 UID = "00000000-1111-2222-3333-444444444444"
 FOREIGN = ["by-hand", f"alloy2/a/b/{UID}", f"alloy/eu/a/b/{UID}", "alloy/a/b/c", f"alloy-a-b-{UID}"]
+# These have the form of the component's namespaces. One is from another Kubernetes cluster, and one names none.
+OF_OTHER_CLUSTER, UNSIGNED = f"alloy/shop/web/{UID}", f"alloy/shop/unsigned/{UID}"
+FOREIGN += [OF_OTHER_CLUSTER, UNSIGNED]
+SIGNATURE = "\n# Kubernetes cluster "
 COMMON = """address = "http://127.0.0.1:8000"; tenant_id = "shop"; http_headers = {"X-Member" = [sys.env("MEMBER")]}
 client { api_server = "http://127.0.0.1:8001" }; external_labels = {cluster = "eu"}
 extra_query_matchers { matcher { name = "cluster"; match_type = "="; value = "eu" } }"""
@@ -105,6 +109,8 @@ class Proxy(Quiet):
             return self.answer(410, b"the token has expired")
         if "namespaces" in FAULTS and "/namespaces?" in self.path:
             return self.answer(403, b"forbidden")
+        if "no UID" in FAULTS and self.path.endswith("/kube-system"):
+            return self.answer(403, b"forbidden")
         if "no list" in FAULTS:
             return self.answer(200, b"{}")
         with send("GET", self.path, timeout_s=None) as answer:
@@ -124,8 +130,11 @@ def test() -> None:
     serve(Ruler, 8000)
     serve(Proxy, 8001)
     web, logs = make_objects()
-    for namespace in [*FOREIGN, f"alloy/shop/gone/{UID}"]:
-        rule = {"record": "a", "expr": "  a\nor b\n", "labels": {"commit": "12e4567"}}
+    own = SIGNATURE + request("GET", "/api/v1/namespaces/kube-system")["metadata"]["uid"]
+    queries = dict.fromkeys([*FOREIGN, web], "  a\nor b\n")
+    queries |= {OF_OTHER_CLUSTER: f"a{SIGNATURE}{UID}", f"alloy/shop/gone/{UID}": f"a{own}"}
+    for namespace, query in queries.items():
+        rule = {"record": "a", "expr": query, "labels": {"commit": "12e4567"}}
         STORED[MIMIR][namespace, "old"] = {"name": "old", "rules": [rule]}
     agents = cluster(["a", "b", "c"], CONFIG)
     for agent in agents:
@@ -136,12 +145,12 @@ def test() -> None:
         "the rules arrive",
         lambda: (
             len(STORED[MIMIR]) == len(FOREIGN) + 121
-            and names(web)
+            and names(web) == ["a/b c?"]
             and STORED[LOKI]
             and not names(f"alloy/shop/gone/{UID}")
         ),
     )
-    check_content(web, logs)
+    check_content(web, logs, own)
     time.sleep(5)
     first = owner(agents)
     WRITES.clear()
@@ -162,6 +171,8 @@ def test() -> None:
         meet(fault, reason, heir)
     invalid_resources(web, heir)
     failed_replacement(heir)
+    # Without the UID of the cluster, the owner still deletes the rules of the resources that it has seen.
+    FAULTS.add("no UID")
     STORED[LOKI].clear()
     wait_until("rules that were deleted by hand return", lambda: STORED[LOKI])
     request("PATCH", "/api/v1/namespaces/shop", {"metadata": {"labels": {"rules": "no"}}})
@@ -235,12 +246,12 @@ def make_objects() -> tuple[str, str]:
     return f"alloy/shop/web/{web}", f"alloy-shop-logs-{logs}"
 
 
-def check_content(web: str, logs: str) -> None:
+def check_content(web: str, logs: str, signature: str) -> None:
     labels = {"cluster": "eu", "team": "a"}
     rules = [
         {
             "alert": "Down",
-            "expr": 'up{cluster="eu"} == 0',
+            "expr": 'up{cluster="eu"} == 0' + signature,
             "for": "1m30s",
             "labels": labels | {"commit": "12e4567"},
             "annotations": {"note": NOTE},
@@ -255,7 +266,7 @@ def check_content(web: str, logs: str) -> None:
         fail(f"Mimir has {STORED[MIMIR][web, 'a/b c?']}")
     if (
         STORED[LOKI][logs, "logs"]["rules"][0]["expr"]
-        != 'rate({app="web",cluster="eu"} | json [1m]) > 0'
+        != 'rate({app="web",cluster="eu"} | json [1m]) > 0' + signature
     ):
         fail(f"Loki has {STORED[LOKI]}")
     bodies = {body for *_, body in WRITES if "many-" in body}

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::authorship::Authorship;
 use super::round::{Round, RoundResult};
 use super::settings::{Product, Settings};
 use alloy_component::{Component, Context, ExportType};
@@ -76,6 +77,7 @@ struct Worker {
     context: Context,
     key: u64,
     settings: watch::Sender<Arc<Settings>>,
+    authorship: tokio::sync::Mutex<Authorship>,
     is_owner: AtomicBool,
     updates: AtomicU64,
     rounds: AtomicU64,
@@ -90,6 +92,7 @@ impl Worker {
             key: twox_hash::XxHash64::oneshot(0, context.id.as_bytes()),
             context,
             settings: watch::Sender::new(settings),
+            authorship: tokio::sync::Mutex::default(),
             is_owner: AtomicBool::new(false),
             updates: AtomicU64::new(0),
             rounds: AtomicU64::new(0),
@@ -164,7 +167,7 @@ impl Worker {
             versions,
             problems,
             has_made_room,
-        } = round.run(&api).await?;
+        } = round.run(&api, &mut *self.authorship.lock().await).await?;
         let took = started.elapsed();
         if has_made_room {
             tokio::time::sleep(COLLECT).await;

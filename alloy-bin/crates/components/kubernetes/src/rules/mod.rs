@@ -7,12 +7,14 @@
 //! | `component.rs` | the component: works while this member is the owner |
 //! | `resources.rs` | complete lists from the Kubernetes API, and the wait for their next change |
 //! | `groups.rs` | a resource -> its groups, in the form in which they are compared |
+//! | `authorship.rs` | tells the groups of this Kubernetes cluster from those of others |
 //! | `matchers.rs` | adds matchers to the selectors of a query |
 //! | `listing.rs` | the ruler's list -> the groups of the component's namespaces |
 //! | `round.rs` | one comparison with the ruler, and the requests that follow from it |
 //!
-//! Invariant: nothing is kept between two rounds. A round deletes only by lists that it has read to their ends.
+//! Invariant: a round deletes only by lists that it has read to their ends, and only what this Kubernetes cluster has written.
 
+mod authorship;
 mod component;
 mod groups;
 mod listing;

@@ -7,6 +7,7 @@ use anyhow::{Context, ensure};
 use http::Method;
 use serde_json::{Map, Value as Json};
 
+use super::authorship::Authorship;
 use super::groups::{comparable, groups_of, yaml};
 use super::listing::{self, Stored};
 use super::resources::{Versions, selected};
@@ -59,14 +60,19 @@ impl<'a> Round<'a> {
     }
 
     /// Updates the ruler.
-    pub(super) async fn run(mut self, api: &Api) -> anyhow::Result<RoundResult> {
+    pub(super) async fn run(
+        mut self,
+        api: &Api,
+        authorship: &mut Authorship,
+    ) -> anyhow::Result<RoundResult> {
         // IMPORTANT: In this order, no stored group can belong to a resource that is newer than the list.
         let stored = self
             .stored()
             .await
             .context("cannot list the ruler's rules")?;
         let (resources, versions) = selected(api, self.settings).await?;
-        self.apply(&resources, &stored).await?;
+        authorship.identify(api).await?;
+        self.apply(&resources, &stored, authorship).await?;
         match self.failure {
             Some(error) => Err(error),
             None => Ok(RoundResult {
@@ -78,7 +84,12 @@ impl<'a> Round<'a> {
     }
 
     /// Sends the differences between the resources and the stored groups.
-    async fn apply(&mut self, resources: &[Json], stored: &Stored) -> anyhow::Result<()> {
+    async fn apply(
+        &mut self,
+        resources: &[Json],
+        stored: &Stored,
+        authorship: &mut Authorship,
+    ) -> anyhow::Result<()> {
         let (naming, mut wanted) = (&self.settings.naming, BTreeSet::new());
         // The resources that the ruler lacks in part, each with the groups that it has.
         let mut incomplete = BTreeMap::new();
@@ -86,10 +97,12 @@ impl<'a> Round<'a> {
             let namespace = naming.name(&resource["metadata"]);
             let namespace =
                 namespace.context("a PrometheusRule lacks its namespace, name or UID")?;
+            authorship.note_resource(&namespace);
             let old = stored.get(&namespace).map_or(&[][..], Vec::as_slice);
             let (mut taken, mut is_complete) = (BTreeSet::new(), false);
             match groups_of(resource, self.settings) {
-                Ok(groups) => {
+                Ok(mut groups) => {
+                    groups.values_mut().for_each(|group| authorship.sign(group));
                     taken = self.store(&namespace, &groups, old).await?;
                     is_complete = taken.len() == groups.len();
                 }
@@ -107,8 +120,9 @@ impl<'a> Round<'a> {
         if self.failure.is_some() {
             return Ok(());
         }
+        let unwanted = authorship.own_without_resource(stored, &wanted);
         // A resource that was created again has a new namespace. An old group stays until its successor is stored.
-        for (namespace, groups) in stored.iter().filter(|(name, _)| !wanted.contains(*name)) {
+        for (namespace, groups) in unwanted {
             let taken = incomplete.get(&naming.resource(namespace).map(str::to_owned));
             let is_needless = |name: &str| taken.is_none_or(|taken| taken.contains(name));
             self.delete(namespace, groups, is_needless).await?;
