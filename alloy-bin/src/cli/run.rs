@@ -12,7 +12,7 @@ use crate::config::{ByteSize, parse_duration};
 use crate::handover_address::HandoverAddress;
 use crate::outbox::MaxSize;
 use crate::ownership::{BACKLOG_WAIT, ClusterFlags};
-use alloy_delivery::internal::limit_logs_on_volume;
+use alloy_delivery::internal::{keep_tenth_free, limit_logs_on_volume};
 use alloy_server::PathPrefix;
 
 use super::convert::FormatFlags;
@@ -81,7 +81,7 @@ pub struct RunFlags {
     )]
     pub storage: PathBuf,
     /// The space for the write-ahead logs of all endpoints together, as a size or a share of the file system such as 80%. WALs
-    /// without their own `max_bytes` share it equally [default: 4GiB each].
+    /// without their own `max_bytes` share it equally [default: 4GiB each, while a tenth of the file system stays free].
     #[arg(long = "storage.max-size", value_name = "SIZE|PERCENT")]
     pub max_size: Option<MaxSize>,
     /// The address of the HTTP server.
@@ -142,6 +142,9 @@ pub(crate) struct MoreFlags {
     /// The size of the volume, if it is a part of a larger file system. A share in --storage.max-size refers to the smaller one.
     #[arg(long = "storage.volume-size", value_name = "SIZE", value_parser = size)]
     pub(crate) volume_bytes: Option<u64>,
+    /// Leave a tenth of the file system free also with --storage.max-size.
+    #[arg(long = "storage.keep-free")]
+    keeps_free: bool,
     /// The volume is deleted with the agent, so a stopping agent sends until --cluster.leave-timeout, also without a cluster.
     #[arg(long = "storage.ephemeral")]
     pub(crate) is_storage_ephemeral: bool,
@@ -213,6 +216,7 @@ impl Default for MoreFlags {
             allowed_hosts: Vec::new(),
             previous_storage: None,
             volume_bytes: None,
+            keeps_free: false,
             is_storage_ephemeral: false,
             installation: None,
             optional_keys_file: None,
@@ -308,6 +312,9 @@ fn budget(text: &str) -> Result<usize, &'static str> {
 impl RunFlags {
     /// Makes all logs that are opened from now on share the space of `--storage.max-size`. The storage must exist already.
     pub(crate) fn limit_logs(&self, more: &MoreFlags) -> anyhow::Result<()> {
+        if self.max_size.is_none() || more.keeps_free {
+            keep_tenth_free(&self.storage);
+        }
         let volume_bytes = more.volume_bytes.unwrap_or(u64::MAX);
         self.max_size.map_or(Ok(()), |size| {
             limit_logs_on_volume(size, &self.storage, volume_bytes)

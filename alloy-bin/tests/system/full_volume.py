@@ -4,9 +4,12 @@
 The agent says so in its health. It is killed and starts again on the full volume, with everything that it had accepted and with one more log. When the
 endpoint comes back, the agent has to make room by itself. Everything that was accepted is delivered, and new samples are taken. What is refused, counted
 and said meanwhile is tested in alloy-bin/crates/runtime/delivery/src/tests/outage.rs.
+
+A second agent has no stated size, so it leaves a tenth of its volume free.
 """
 
 import random
+import shutil
 
 from lib import Agent, fail, main, run, say, start, wait_until
 from lib.servers import Quiet, serve
@@ -24,6 +27,7 @@ prometheus.remote_write "away" {
 }
 """,
 )
+UNSTATED = Agent("unstated", ONE.config.replace('; max_bytes = "200MiB"', ""))
 
 
 class Peer(Quiet):
@@ -45,9 +49,16 @@ class Peer(Quiet):
 
 def test() -> None:
     serve(Peer, 9000)
-    ONE.storage.mkdir()
-    run("mount", "-t", "tmpfs", "-o", "size=12m", "tmpfs", ONE.storage)
-    start(ONE)
+    for agent in (ONE, UNSTATED):
+        agent.storage.mkdir()
+        run("mount", "-t", "tmpfs", "-o", "size=12m", "tmpfs", agent.storage)
+    start(ONE, UNSTATED)
+    wait_until("a WAL is full", lambda: UNSTATED.total("alloy_scrape_refused_samples_total"))
+    volume = shutil.disk_usage(UNSTATED.storage)
+    if not 0.1 <= volume.free / volume.total < 0.35:
+        fail(f"an agent without a stated size refuses data at {volume}")
+    say(f"without a stated size, {volume.free / volume.total:.0%} of the volume stay free")
+    UNSTATED.kill()
     wait_until(
         "the volume is full, and the agent's health says so",
         lambda: "No space left" in ONE.trouble(),

@@ -15,7 +15,7 @@ use alloy_cluster::timeouts::{ANSWER_TIMEOUT, FLUSH_TIMEOUT};
 use alloy_component::{Attempt, Branches, ConsumeError, Context, Health, Removal};
 use alloy_ownership::Ownership;
 use alloy_system::internal::BoxFuture;
-use alloy_system::{Condition, Fault, essential};
+use alloy_system::{Condition, Fault, essential, spawn_blocking};
 
 /// The interval of the checks whether logs without an endpoint still exist.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
@@ -276,7 +276,8 @@ impl<X> Group<X> {
     }
 }
 
-/// Reports the backlog of an endpoint, what the age limit drops from it, and the removal of its folder.
+/// Reports the backlog of an endpoint, what the age limit drops from it, and the removal of its folder. Adapts its limit to the
+/// free space.
 async fn watch_log(outbox: Outbox) {
     let folder = &outbox.sender.options.directory;
     let gone = Condition::default();
@@ -303,8 +304,14 @@ async fn watch_log(outbox: Outbox) {
         }
         dropped = state.dropped_records;
         tokio::time::sleep(BACKLOG_INTERVAL).await;
-        // Writes to open files succeed after their removal.
-        let error = tokio::fs::metadata(folder).await.err();
+        let follow_disk = outbox.endpoint_log.following_disk(&outbox.log());
+        let path = folder.clone();
+        let look = spawn_blocking(move || {
+            follow_disk();
+            // Writes to open files succeed after their removal.
+            std::fs::metadata(path).err()
+        });
+        let error = look.await.ok().flatten();
         gone.set(
             &FOLDER_GONE,
             error.map(|error| format!("{}: {error}", folder.display())),

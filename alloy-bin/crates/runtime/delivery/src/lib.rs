@@ -65,7 +65,7 @@ pub use wal::unowned::{Unowned, UnownedLogs};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::settings::policy::Protocol;
-    pub use crate::wal::budget::limit_logs_on_volume;
+    pub use crate::wal::budget::{keep_tenth_free, limit_bytes, limit_logs_on_volume};
     pub use crate::wal::refused::{Entry, RefusedFolder, Selection};
     pub use crate::wal::set_aside::{SetAsideFolder, SetAsideRequest};
     pub use crate::wal::stored::PieceReader;

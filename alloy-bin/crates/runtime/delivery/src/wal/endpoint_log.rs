@@ -47,7 +47,7 @@ pub(crate) const WINDOW: u64 = 65_536;
 /// Size of a memory page. A segment consists of whole pages.
 const PAGE_BYTES: u64 = 4096;
 /// Maximum size of a log if neither its own limit nor a limit for all logs is configured.
-const MAX_BYTES: u64 = 4 << 30;
+pub(super) const MAX_BYTES: u64 = 4 << 30;
 /// Maximum number of bytes that are written and not synced. They are kept in memory too, in case
 /// the sync fails. Above this limit the log syncs at once, which happens only while a backlog is
 /// read.
@@ -248,6 +248,13 @@ impl EndpointLog {
     /// is notified of the first refusal and of the end.
     pub(crate) fn refusal(&self) -> watch::Receiver<Option<(Instant, String)>> {
         self.refusal.subscribe()
+    }
+
+    /// Returns the blocking work that adapts the limits to the free space. `all` includes the adopted logs.
+    pub(crate) fn following_disk(&self, all: &LogState) -> impl FnOnce() + use<> {
+        let adopted_bytes = all.disk_bytes.saturating_sub(self.wal.stats().disk_bytes);
+        let wal = Arc::downgrade(&self.wal);
+        move || budget::follow_disk(&wal, adopted_bytes)
     }
 
     pub(crate) fn metrics(&self) -> &EndpointMetrics {
