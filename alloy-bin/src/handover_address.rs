@@ -16,6 +16,16 @@ pub(crate) struct HandoverAddress {
 }
 
 impl HandoverAddress {
+    /// Returns the host, without the brackets of an IPv6 address.
+    pub(crate) fn host(&self) -> &str {
+        let (host, _) = self.text.rsplit_once(':').unwrap_or_default();
+        host.trim_matches(['[', ']'])
+    }
+
+    pub(crate) fn port(&self) -> u16 {
+        self.port
+    }
+
     /// Turns the cluster on. Returns the name of the installation, which keeps out the agents
     /// of other addresses.
     pub(crate) fn apply(&self, cluster: &mut ClusterFlags) -> String {

@@ -34,6 +34,7 @@ pub mod service_manager;
 
 mod first_configuration;
 mod handover_address;
+mod keeping;
 mod readiness;
 pub mod tools;
 mod zones;

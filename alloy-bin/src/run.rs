@@ -22,6 +22,7 @@ use crate::cli::{MoreFlags, RunFlags};
 use crate::first_configuration::FirstConfiguration;
 use crate::graph::{Hints, Host, LOOK_EVERY, Settings, watch};
 use crate::http_client;
+use crate::keeping::Keeping;
 use crate::logging::Logs;
 use crate::open_files;
 use crate::outbox::UnownedLogs;
@@ -91,6 +92,7 @@ async fn serve(mut flags: RunFlags, mut more: MoreFlags) -> anyhow::Result<ExitC
     // The name is a label of the agent's metrics, which the handover must not change.
     let cluster_name = flags.cluster.name.clone();
     more.handover.take_if(|_| flags.cluster.enabled);
+    let keeping = Keeping::take_from(&flags, &mut more);
     if let Some(address) = &more.handover {
         more.installation = Some(address.apply(&mut flags.cluster));
     }
@@ -133,6 +135,11 @@ async fn serve(mut flags: RunFlags, mut more: MoreFlags) -> anyhow::Result<ExitC
         tracing::info!(storage = %previous.display(), "--storage.previous-path has data, so it stays in use");
     }
     let is_first_start = !storage::was_used(&flags.storage);
+    if let Some(keeping) = &keeping {
+        let _locked = storage::open(&flags.storage)?;
+        keeping.take_back(&flags.storage).await;
+    }
+    // This also checks the format of what was taken back.
     let _locked = storage::open(&flags.storage)?;
     flags.limit_logs(&more)?;
     set_fault(
@@ -267,6 +274,7 @@ async fn serve(mut flags: RunFlags, mut more: MoreFlags) -> anyhow::Result<ExitC
     let looking = supervise("looking for WALs without an endpoint", move || {
         unowned_logs.clone().follow()
     });
+    let keeper = keeping.map(|keeping| keeping.start(&flags.storage, &ownership));
     let losses = Arc::new(server::SavedLosses::open(&flags.storage));
     let saving = supervise("saving the list of losses", {
         let (losses, state) = (losses.clone(), state.clone());
@@ -337,9 +345,15 @@ async fn serve(mut flags: RunFlags, mut more: MoreFlags) -> anyhow::Result<ExitC
         if !ownership.hand_over(HAND_OVER_PATIENCE).await {
             tracing::warn!(patience = ?HAND_OVER_PATIENCE, "the other members have not claimed all targets and files in time; they continue as after a crash");
         }
-        stop_graph.cancel();
-        ended(running).await;
-        undelivered_records = Some(ownership.logs_finished().await);
+        let finishing = async {
+            stop_graph.cancel();
+            ended(running).await;
+            ownership.logs_finished().await
+        };
+        undelivered_records = Some(match keeper.filter(|_| is_ephemeral) {
+            Some(keeper) => keeper.leave(finishing).await,
+            None => finishing.await,
+        });
         ownership.leave().await;
         saving.abort();
         // A hanging disk must not keep the process alive.

@@ -160,6 +160,11 @@ pub(crate) struct MoreFlags {
     /// data and the targets of sums. Each listens on this port, or on --cluster.listen-addr.
     #[arg(long = "cluster.handover-address", value_name = "HOST:PORT")]
     pub(crate) handover: Option<HandoverAddress>,
+    /// The name that this agent and its successor have, such as that of their machine. The agents at --cluster.handover-address
+    /// then form no cluster: one of them keeps the WALs and positions of an agent that stops with undelivered data, until its
+    /// successor starts.
+    #[arg(long = "cluster.handover-name", value_name = "NAME")]
+    pub(crate) handover_name: Option<String>,
     /// The members of a new cluster take no targets until so many are ready, or no further one has come for
     /// --cluster.wait-timeout. A member does not wait if it has seen an active one, or if its storage was used before
     /// [default: 1].
@@ -221,6 +226,7 @@ impl Default for MoreFlags {
             installation: None,
             optional_keys_file: None,
             handover: None,
+            handover_name: None,
             initial_size: None,
             initial_size_file: None,
             advertise_interfaces: Vec::new(),

@@ -19,6 +19,7 @@ mod fuzz_seeds;
 mod handover_only;
 mod header_values;
 mod http_block;
+mod keepers;
 mod leaving;
 mod limits;
 mod liveness;

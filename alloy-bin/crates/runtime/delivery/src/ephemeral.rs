@@ -1,5 +1,5 @@
 //! A stopping agent whose volume is deleted with it (`--storage.ephemeral`) sends its logs until its deadline, unless
-//! another member can take them.
+//! another agent can take them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,21 +9,23 @@ use tokio::time::Instant;
 use crate::cluster::dispatching::Dispatching;
 use crate::cluster::link::Link;
 use crate::cluster::logs::Logs;
+use crate::kept_wals::KeptWals;
 
 /// The time without progress after which sending begins anew. That ends the back-off, which may be longer than the
 /// time that is left.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Sends until the logs are empty, another member can take them, or the deadline has come.
+/// Sends until the logs are empty, another agent can take them, or the deadline has come.
 pub(crate) async fn send_until(
     deadline: Instant,
     logs: &Arc<Logs>,
+    kept: &KeptWals,
     mut dispatching: Dispatching,
 ) -> Dispatching {
     loop {
         let records = logs.state().lag_records;
         let time_left = deadline.saturating_duration_since(Instant::now());
-        if records == 0 || time_left.is_zero() || can_hand_over(logs) {
+        if records == 0 || time_left.is_zero() || kept.has_keeper() || can_hand_over(logs) {
             return dispatching;
         }
         let flush = logs.flush(RETRY_INTERVAL.min(time_left));

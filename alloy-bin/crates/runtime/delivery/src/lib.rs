@@ -7,6 +7,7 @@
 //! | `sending/` | the way from the WAL to the endpoint |
 //! | `refusals/` | the meaning of the endpoint's answers |
 //! | `cluster/` | runs the library's dispatcher: order across members, copies, and the WALs of members that are gone |
+//! | `kept_wals.rs` | the WALs that agents without a cluster keep for each other |
 //! | `ephemeral.rs` | the last requests of an agent whose volume is deleted with it |
 //! | `metrics.rs` | the metrics of an endpoint |
 //! | `group.rs` | the endpoints of one component together |
@@ -23,6 +24,7 @@
 mod cluster;
 mod ephemeral;
 mod group;
+mod kept_wals;
 mod metrics;
 mod refusals;
 mod sending;
@@ -64,6 +66,7 @@ pub use wal::unowned::{Unowned, UnownedLogs};
 /// Items for the agent's other crates. They are no API, and may change in any version.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::kept_wals::KeptWals;
     pub use crate::settings::policy::Protocol;
     pub use crate::wal::budget::{keep_tenth_free, limit_bytes, limit_logs_on_volume};
     pub use crate::wal::refused::{Entry, RefusedFolder, Selection};
@@ -303,13 +306,16 @@ impl Outbox {
         stop: CancellationToken,
         flush: impl FlushLimit,
     ) {
-        let mut dispatching = Dispatching::start(self.logs.clone());
-        dispatching.run_until(Box::pin(stop.cancelled())).await;
+        let kept = agent.as_ref().map(Ownership::shared::<kept_wals::KeptWals>);
+        let kept = kept.unwrap_or_default();
+        let mut dispatching = Box::pin(kept.send_until(&stop, &self.logs)).await;
         let mut patience = flush.limit();
         // A component that has a successor has no patience, because its logs are continued.
         let deadline = agent.and_then(|agent| agent.loss_deadline());
         if let Some(deadline) = deadline.filter(|_| !patience.is_zero()) {
-            dispatching = Box::pin(ephemeral::send_until(deadline, &self.logs, dispatching)).await;
+            kept.note_destination(&self.logs).await;
+            let sending = ephemeral::send_until(deadline, &self.logs, &kept, dispatching);
+            dispatching = Box::pin(sending).await;
             patience = patience.min(deadline.saturating_duration_since(Instant::now()));
         }
         let suspension = removal.is_suspension().then(|| self.suspension()).flatten();

@@ -27,7 +27,7 @@ use alloy_ownership::internal::lock;
 use alloy_ownership::{BacklogStatus, Destination};
 
 /// The names of the folders with the adopted logs and with the copies.
-const ADOPTED: &str = "adopted";
+pub(crate) const ADOPTED: &str = "adopted";
 const COPIES: &str = "copies";
 /// The extension of a log that is being removed.
 const DELIVERED: &str = "delivered";
@@ -291,6 +291,19 @@ impl Logs {
         let directory = self.own.options.directory.clone();
         blocking(move || move_to_adopted(&directory, name)).await?;
         self.open_adopted(name, SMALL_SEGMENT_BYTES).await
+    }
+
+    /// Moves a closed log on this file system to the adopted ones. No dispatcher may run meanwhile.
+    pub(crate) async fn adopt_folder(&self, folder: PathBuf) -> anyhow::Result<()> {
+        let name = CopyName::without_original(alloy_formats::telemetry::random());
+        let to = path_of(&self.own, ADOPTED, name);
+        blocking(move || {
+            std::fs::create_dir_all(to.parent().unwrap_or(&to))?;
+            std::fs::rename(folder, to)
+        })
+        .await?;
+        let segment_bytes = self.own.options.log.segment_bytes;
+        self.open_adopted(name, segment_bytes).await.map(drop)
     }
 
     /// Opens an adopted log, which is created if it is missing.

@@ -36,7 +36,7 @@ pub(crate) const SET_ASIDE: &str = ".damaged";
 /// endpoint: an endpoint that is being recreated does not have its log for a moment.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum depth of the search for logs below the storage folder. Modules can contain modules.
-const DEPTH_MAX: usize = 8;
+pub(crate) const DEPTH_MAX: usize = 8;
 
 /// The amount of undelivered data in a log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -285,7 +285,7 @@ impl UnownedLogs {
 }
 
 /// Finds the folders of logs, which are the folders inside a folder named `wal`.
-fn find_logs(folder: &Path, depth: usize, logs: &mut Vec<PathBuf>) {
+pub(crate) fn find_logs(folder: &Path, depth: usize, logs: &mut Vec<PathBuf>) {
     let Some(depth) = depth.checked_sub(1) else {
         return;
     };
