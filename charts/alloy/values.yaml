@@ -56,10 +56,10 @@ alloy:
   clustering:
     # -- Distribute targets and log files among the pods.
     enabled: false
-    # -- Deployment without clustering, on a volume that is deleted with the pod: a stopping pod hands its undelivered data to
-    # another one, on the next free port after `alloy.listenPort`. The pods also pass pushed series and traces to one owner, and
-    # share the targets of components with `aggregate`. If not set, they do so, except with
-    # `controller.hostNetwork`, or if the HTTP server is protected (password, TLS, loopback) and there is no `keysSecret.name`.
+    # -- Without clustering, on a volume that is deleted with the pod: a stopping pod hands its undelivered data to another one,
+    # on the next free port after `alloy.listenPort`. The pods of a Deployment also pass pushed series and traces to one owner, and
+    # share the targets of components with `aggregate`. If not set, they do so, except with `controller.hostNetwork`, and in a
+    # Deployment whose HTTP server is protected (password, TLS, loopback) and that has no `keysSecret.name`.
     handover: null
     # -- The cluster's name. Members with another name are refused, and so are the pods of other releases.
     name: ""
@@ -90,7 +90,7 @@ alloy:
   storagePath: /var/lib/alloy
   storage:
     # -- The space for all WALs together, as a size or a share of the volume. If not set: 80% of a claim or
-    # of an emptyDir's limit, otherwise 4GiB.
+    # of an emptyDir's limit, otherwise 4GiB. Except on a claim, a tenth of the disk then stays free.
     maxSize: ""
     # -- DaemonSet: the node's folder for `alloy.storagePath`, which the agent's user must be able to write. If not set:
     # `/var/lib/alloy/NAMESPACE-NAME` if the agent reads the node's logs as root.

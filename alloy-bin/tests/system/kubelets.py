@@ -2,7 +2,8 @@
 """Installs the chart with its images on a real Kubernetes cluster, and judges at the receivers what arrives.
 
 A StatefulSet with claims, a DaemonSet on the kubelet's logs and two Deployments with OTLP run side by side. Each is rolled out during an outage of its
-receiver. No scrape, line or acknowledged span may be lost or doubled. This takes about five minutes, and needs root, cgroup v1 and a free core.
+receiver. No scrape, line or acknowledged span may be lost or doubled. Then the default DaemonSet and a StatefulSet without claims follow, which
+`--situation without-volumes` runs alone. This takes about seven minutes, and needs root, cgroup v1 and a free core.
 
 --situation runs one of these with the StatefulSet instead, and prints what was lost, doubled and stale:
 
@@ -37,14 +38,11 @@ from workloads.discovery import test_discovery
 from workloads.keys import test_new_installation, test_switch
 from workloads.situations import test_bad_change, test_dead_node, test_refused_change, test_upgrade
 from workloads.statefulset import test_statefulset
+from workloads.without_volumes import test_without_volumes
 
 SITUATIONS: dict[str, Callable[[list[Node]], None]] = {
-    "rollouts": lambda nodes: side_by_side(
-        test_statefulset,
-        functools.partial(test_daemonset, nodes),
-        test_gateway,
-        test_default_deployment,
-    ),
+    "rollouts": lambda nodes: rollouts(nodes),
+    "without-volumes": lambda nodes: rollouts_without_volumes(nodes),
     "discovery": test_discovery,
     "dead-node": test_dead_node,
     "new-installation": lambda _: test_new_installation(),
@@ -65,6 +63,23 @@ def test() -> None:
     nodes = start_nodes(int(OPTIONS.nodes))
     say(f"the cluster has {len(nodes)} nodes")
     SITUATIONS[OPTIONS.situation](nodes)
+
+
+def rollouts(nodes: list[Node]) -> None:
+    side_by_side(
+        test_statefulset,
+        functools.partial(test_daemonset, nodes),
+        test_gateway,
+        test_default_deployment,
+    )
+    rollouts_without_volumes(nodes)
+
+
+def rollouts_without_volumes(nodes: list[Node]) -> None:
+    side_by_side(
+        functools.partial(test_without_volumes, "daemonset", len(nodes), 4330),
+        functools.partial(test_without_volumes, "statefulset", 2, 4340),
+    )
 
 
 def side_by_side(*tests: Callable[[], None]) -> None:

@@ -219,7 +219,7 @@
     ingress: { enabled: true }
     networkPolicy: { enabled: true, flavor: cilium }
     rbac: { namespaces: [a], clusterRules: [{ nonResourceURLs: [/metrics], verbs: [get] }] }
-  is: { image: "alloy", kinds: [DaemonSet, Ingress, Role, RoleBinding, ServiceAccount] }
+  is: { image: "alloy", kinds: [DaemonSet, Ingress, Role, RoleBinding, Service, ServiceAccount] }
   warns:
     [is Grafana's program, needs controller.type=statefulset., one pod on each node, has its own content, podMonitor needs no Service,
      ingress.faroPort=12347 is no port of the Service, creates no policy, leave one of them out]
@@ -308,6 +308,27 @@
     alloy: { mounts: { extra: [{ name: data, mountPath: /var/lib/alloy }] } }
     controller: { type: deployment, volumes: *shared }
   is: *none
+- name: the pods of a DaemonSet keep each other's data under the names of their nodes
+  values: { networkPolicy: { enabled: true } }
+  is: { handover: &keepers "r-alloy-keepers.monitoring:12346", handoverName: $(K8S_NODE_NAME), openToAll: [12345/TCP], keepsFree: true }
+- name: those of a StatefulSet do so under their own names
+  values: { controller: { type: statefulset } }
+  is: { handover: *keepers, handoverName: $(POD_NAME) }
+- name: that name follows a variable of the user
+  values: { controller: { type: statefulset }, alloy: { extraEnv: [{ name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }] } }
+  is: { lastVariable: ALLOY_CLUSTER_HANDOVER_NAME }
+- name: a claim outlives a rollout, and its size is stated
+  values:
+    controller:
+      type: statefulset
+      enableStatefulSetAutoDeletePVC: true
+      volumeClaimTemplates: [{ metadata: { name: data }, spec: { accessModes: [ReadWriteOnce], resources: { requests: { storage: 10Gi } } } }]
+  is: { handover: null, keepsFree: false }
+- { name: the node's disk needs no keeper, values: { alloy: { mounts: { varlog: true } } }, is: *none }
+- { name: keepers can be turned off, values: { alloy: { clustering: { handover: false } } }, is: *none }
+- { name: keepers open no port on a node, values: { controller: { hostNetwork: true } }, is: *none }
+- { name: an older agent forms no cluster of all nodes, values: { image: { tag: 0.6.0 } }, is: *none }
+- { name: a stated size may fill the disk, values: { alloy: { storage: { maxSize: 1GiB } } }, is: { keepsFree: false } }
 - name: pods that stop together cannot hand over
   values: { controller: { type: deployment, updateStrategy: { type: Recreate } } }
   warns: [use RollingUpdate]

@@ -127,9 +127,6 @@ alloy.stagedRollout without alloy.clustering.enabled lets all pods try a new con
 {{- if and $alloy.stagedRollout (not (include "alloy.storage" . | fromYaml).lasts) }}
 alloy.stagedRollout keeps the last good configuration on an emptyDir, so after a refusal, a pod that is replaced stays unready, and replacing all pods at once makes them run the refused ConfigMap: use controller.volumeClaimTemplates.
 {{- end }}
-{{- if and $alloy.clustering.handover (ne $controller.type "deployment") (not $alloy.clustering.enabled) }}
-alloy.clustering.handover has no effect in a {{ include "alloy.kind" . }}: set alloy.clustering.enabled.
-{{- end }}
 {{- if and (include "alloy.handsOver" .) (eq (toString ($controller.updateStrategy).type) "Recreate") }}
 controller.updateStrategy.type=Recreate stops all pods together, so none can take the undelivered data of another: use RollingUpdate.
 {{- else if and (include "alloy.handsOver" .) (has (toString (($controller.updateStrategy).rollingUpdate).maxSurge) (list "0" "0%")) (eq (int $controller.replicas) 1) (not (include "alloy.isScaled" .)) }}

@@ -54,11 +54,15 @@
 {{- $extra := .Values.alloy.extraEnv | default list -}}
 {{- $names := list -}}
 {{- range $extra }}{{ $names = append $names .name }}{{ end -}}
-{{- $own := list -}}
+{{- $own := list -}}{{- $last := list -}}
 {{- range include "alloy.ownEnv" . | fromYamlArray -}}
-  {{- if not (has .name $names) }}{{ $own = append $own . }}{{ end -}}
+  {{- if has .name $names -}}
+  {{- else if has (.value | default "" | trimPrefix "$(" | trimSuffix ")") $names -}}
+    {{- /* A reference works only after the variable that it names. */}}
+    {{- $last = append $last . -}}
+  {{- else }}{{ $own = append $own . }}{{ end -}}
 {{- end -}}
-{{- concat $own $extra | toYaml -}}
+{{- concat $own $extra $last | toYaml -}}
 {{- end }}
 
 {{- /* IMPORTANT: none may come from a ConfigMap or a Secret. The kubelet asks the API server for these at each start of the container,
@@ -108,6 +112,8 @@
 {{- end }}
 {{- if include "alloy.handsOver" . }}
 {{ include "alloy.handoverEnv" . }}
+{{- else if include "alloy.hasKeepers" . }}
+{{ include "alloy.keepersEnv" . }}
 {{- end }}
 {{- if include "alloy.allowsGeneratedKey" . }}
 - name: ALLOY_CLUSTER_OPTIONAL_KEYS_FILE
@@ -124,6 +130,10 @@
 {{- with (include "alloy.budget" . | fromYaml).volumeSize }}
 - name: ALLOY_STORAGE_VOLUME_SIZE
   value: {{ . }}
+{{- end }}
+{{- if not (or .Values.alloy.storage.maxSize (include "alloy.extraFlag" (list . "storage.max-size")) (include "alloy.storage" . | fromYaml).isClaim) }}
+- name: ALLOY_STORAGE_KEEP_FREE
+  value: "true"
 {{- end }}
 {{- $isEphemeral := include "alloy.isStorageEphemeral" . }}
 {{- if $isEphemeral }}

@@ -19,7 +19,7 @@
 {{- if .Values.alloy.clustering.enabled }}
   {{- /* The HTTP port is included for the upgrade in which members move from it to their own port. */}}
   {{- $between = list (include "alloy.memberPort" . | int) (int .Values.alloy.listenPort) | uniq }}
-{{- else if include "alloy.handsOver" . }}
+{{- else if or (include "alloy.handsOver" .) (include "alloy.hasKeepers" .) }}
   {{- $between = list (include "alloy.handoverPort" . | int) }}
 {{- end }}
 {{- if $between }}

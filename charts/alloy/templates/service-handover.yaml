@@ -1,9 +1,10 @@
 {{- include "alloy.normalize" . }}
 {{- /* The pods find each other by this name. Neither the Service nor the pod declares the port, because discovery would make targets of it. */}}
-{{- if include "alloy.handsOver" . }}
+{{- if or (include "alloy.handsOver" .) (include "alloy.hasKeepers" .) }}
+{{- $name := include "alloy.handsOver" . | empty | ternary (include "alloy.keepersService" .) (printf "%s-handover" (include "alloy.fullname" .)) }}
 apiVersion: v1
 kind: Service
-{{ include "alloy.metadata" (list . (printf "%s-handover" (include "alloy.fullname" .)) (dict "app.kubernetes.io/component" "handover") (include "alloy.keyAnnotations" . | fromYaml)) }}
+{{ include "alloy.metadata" (list . $name (dict "app.kubernetes.io/component" "handover") (include "alloy.keyAnnotations" . | fromYaml)) }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true

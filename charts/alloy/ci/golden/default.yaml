@@ -18,6 +18,26 @@ data:
     	format = "logfmt"
     }
 ---
+# Source: alloy/templates/service-handover.yaml
+apiVersion: v1
+kind: Service
+metadata:
+  name: r-alloy-keepers
+  namespace: monitoring
+  labels:
+    app.kubernetes.io/component: handover
+    app.kubernetes.io/instance: r
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: alloy
+    app.kubernetes.io/version: 0.7.0
+    helm.sh/chart: alloy-0.7.0
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: alloy
+    app.kubernetes.io/instance: r
+---
 # Source: alloy/templates/service.yaml
 apiVersion: v1
 kind: Service
@@ -61,7 +81,7 @@ automountServiceAccountToken: false
 apiVersion: v1
 kind: Pod
 metadata:
-  name: r-alloy-test-ad617312
+  name: r-alloy-test-dc8cca8a
   namespace: monitoring
   labels:
     app.kubernetes.io/instance: r
@@ -157,7 +177,7 @@ data:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: r-alloy-validate-a0b8f6e0
+  name: r-alloy-validate-bfdb382d
   namespace: monitoring
   labels:
     app.kubernetes.io/instance: r
@@ -202,6 +222,12 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: status.podIP
+        - name: ALLOY_CLUSTER_HANDOVER_ADDRESS
+          value: r-alloy-keepers.monitoring:12346
+        - name: ALLOY_CLUSTER_HANDOVER_NAME
+          value: $(K8S_NODE_NAME)
+        - name: ALLOY_STORAGE_KEEP_FREE
+          value: "true"
         - name: ALLOY_STORAGE_EPHEMERAL
           value: "true"
         - name: ALLOY_CLUSTER_LEAVE_TIMEOUT
@@ -306,6 +332,12 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: status.podIP
+            - name: ALLOY_CLUSTER_HANDOVER_ADDRESS
+              value: r-alloy-keepers.monitoring:12346
+            - name: ALLOY_CLUSTER_HANDOVER_NAME
+              value: $(K8S_NODE_NAME)
+            - name: ALLOY_STORAGE_KEEP_FREE
+              value: "true"
             - name: ALLOY_STORAGE_EPHEMERAL
               value: "true"
             - name: ALLOY_CLUSTER_LEAVE_TIMEOUT

@@ -81,7 +81,7 @@ automountServiceAccountToken: false
 apiVersion: v1
 kind: Pod
 metadata:
-  name: r-alloy-test-ad617312
+  name: r-alloy-test-dc8cca8a
   namespace: monitoring
   labels:
     app.kubernetes.io/instance: r
@@ -177,7 +177,7 @@ data:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: r-alloy-validate-771daee0
+  name: r-alloy-validate-078756ba
   namespace: monitoring
   labels:
     app.kubernetes.io/instance: r
@@ -226,6 +226,8 @@ spec:
               fieldPath: status.podIP
         - name: ALLOY_CLUSTER_OPTIONAL_KEYS_FILE
           value: /etc/alloy-cluster/keys
+        - name: ALLOY_STORAGE_KEEP_FREE
+          value: "true"
         - name: ALLOY_STORAGE_EPHEMERAL
           value: "true"
         - name: ALLOY_CLUSTER_LEAVE_TIMEOUT
@@ -335,6 +337,8 @@ spec:
                   fieldPath: status.podIP
             - name: ALLOY_CLUSTER_OPTIONAL_KEYS_FILE
               value: /etc/alloy-cluster/keys
+            - name: ALLOY_STORAGE_KEEP_FREE
+              value: "true"
             - name: ALLOY_STORAGE_EPHEMERAL
               value: "true"
             - name: ALLOY_CLUSTER_LEAVE_TIMEOUT

@@ -124,7 +124,7 @@ automountServiceAccountToken: false
 apiVersion: v1
 kind: Pod
 metadata:
-  name: r-alloy-test-ad617312
+  name: r-alloy-test-dc8cca8a
   namespace: monitoring
   labels:
     app.kubernetes.io/instance: r
@@ -220,7 +220,7 @@ data:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: r-alloy-validate-a42dfea1
+  name: r-alloy-validate-60d56483
   namespace: monitoring
   labels:
     app.kubernetes.io/instance: r
