@@ -290,9 +290,11 @@ mod tests {
     fn a_log_has_its_default_where_there_is_room_and_a_stated_limit_stays() {
         let folder = tempfile::tempdir().expect("a temporary directory");
         let open = |name| {
-            Arc::new(
-                Log::open(folder.path().join(name), alloy_wal::Options::default()).expect("opens"),
-            )
+            let limits = alloy_wal::Options {
+                segment_bytes: LogLimits::default().segment_bytes,
+                ..Default::default()
+            };
+            Arc::new(Log::open(folder.path().join(name), limits).expect("opens"))
         };
         let (default, stated) = (open("default"), open("stated"));
         let own = LogLimits {
