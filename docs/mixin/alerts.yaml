@@ -117,7 +117,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} WALs on {{ $labels.instance }} have no endpoint, so their data is not sent."
-          description: Their endpoints were removed or renamed. The page /delivery lists them, and the agent's log says how to deliver or remove the data.
+          description: Their endpoints were removed. The page /delivery lists them, and the agent's log says how to deliver or remove the data.
       - alert: AlloyBacklogLeftBehind
         expr: max by (job, component_id) (alloy_wal_gone_members_records) > 0
         for: 2m

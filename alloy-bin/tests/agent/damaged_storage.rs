@@ -62,8 +62,15 @@ const PLANTED: [(&str, &str); 4] = [
     ("loki.source.docker.none/positions.json", "{}"),
 ];
 /// The ends of the names of files that hold no data, or whose damage the WAL reports in its own words.
-const UNREPORTED: [&str; 7] = [
-    ".lock", ".reserve", "LOCK", "CURSORS", "NOTES", ".wal", ".new",
+const UNREPORTED: [&str; 8] = [
+    "destination",
+    ".lock",
+    ".reserve",
+    "LOCK",
+    "CURSORS",
+    "NOTES",
+    ".wal",
+    ".new",
 ];
 /// The files of a checkout that are damaged. The repository has them too, so none is kept.
 const IN_CHECKOUT: [&str; 4] = ["module.alloy", ".git/HEAD", ".git/index", ".git/config"];

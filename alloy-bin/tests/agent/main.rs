@@ -38,6 +38,7 @@ mod refusals;
 mod relabel_like_prometheus;
 mod reload;
 mod removed_in_a_move;
+mod renamed_writers;
 mod replaced_targets;
 mod retry_after;
 mod secrets;

@@ -102,6 +102,7 @@ impl SinkArguments for Arguments {
             Arc::new(OfSignal {
                 slots: slots.clone(),
                 signal,
+                source: format!("{:?}", self.resolver),
             }) as Arc<dyn Backends>
         };
         let destination = Destination {

@@ -215,8 +215,11 @@ impl<X> Group<X> {
 
     /// Makes all outboxes send their records, for at most the time that a handover can wait.
     pub async fn flush(&self) {
-        wait_for_all(&mut self.spawn(|outbox| async move { outbox.flush(FLUSH_TIMEOUT).await }))
-            .await;
+        let mut flushing = self.spawn(|outbox| async move {
+            let in_use = outbox.former().unwrap_or(&outbox);
+            in_use.flush(FLUSH_TIMEOUT).await;
+        });
+        wait_for_all(&mut flushing).await;
     }
 
     /// Keeps the component's health up to date until the returned tasks are dropped.

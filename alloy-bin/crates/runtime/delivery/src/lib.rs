@@ -60,6 +60,7 @@ pub use wal::budget::{MaxSize, limit_logs};
 pub use wal::journal::{Journal, Staged, StoredRecord};
 pub use wal::open_logs::logs_have_room;
 pub use wal::record::{Piece, Series};
+pub use wal::renaming::WalMove;
 pub use wal::stored::read_bodies;
 pub use wal::unowned::{Unowned, UnownedLogs};
 
@@ -77,7 +78,7 @@ pub mod internal {
 // Released names.
 pub use wal::journal::StoredRecord as Found;
 
-use alloy_cluster::timeouts::IDLE_INTERVAL;
+use alloy_cluster::timeouts::{DISK_TIMEOUT, IDLE_INTERVAL};
 use cluster::dispatching::Dispatching;
 use cluster::leaving::{Leaving, SUSPENSION_TIME};
 use cluster::link::Link;
@@ -147,12 +148,22 @@ impl Outbox {
             options,
             policy,
         )?)?);
-        Ok(Outbox {
-            endpoint_log,
+        wal::open_logs::note_endpoint(&logs);
+        Ok(Outbox::of_logs(logs))
+    }
+
+    fn of_logs(logs: Arc<Logs>) -> Self {
+        Outbox {
+            endpoint_log: logs.own.endpoint_log.clone(),
             sender: logs.own.clone(),
             logs,
             cluster: Arc::default(),
-        })
+        }
+    }
+
+    /// Returns the endpoint of a removed component, while its log takes the data of this one (`wal/renaming.rs`).
+    fn former(&self) -> Option<&Outbox> {
+        self.logs.former.get()?.as_ref()
     }
 
     /// Connects the endpoint to those of the other members that have one of these names in the same component, if there is a
@@ -217,6 +228,15 @@ impl Outbox {
 
     /// Stores the pieces of a batch that a component has got, under the conditions of its [`Attempt`].
     async fn store(&self, pieces: &[Piece]) -> Result<(), Error> {
+        let Some(former) = self.former() else {
+            return self.store_here(pieces).await;
+        };
+        Box::pin(former.store_here(pieces)).await?;
+        self.endpoint_log.account.store(items(pieces));
+        Ok(())
+    }
+
+    async fn store_here(&self, pieces: &[Piece]) -> Result<(), Error> {
         let log = &self.endpoint_log;
         let attempt = Attempt::current();
         let options = &self.sender.options;
@@ -272,7 +292,7 @@ impl Outbox {
 
     /// Waits until everything that was accepted before the call is synced to the device.
     pub async fn durable(&self) {
-        self.endpoint_log.durable().await;
+        self.former().unwrap_or(self).endpoint_log.durable().await;
     }
 
     /// Sends the records in the log without waiting for requests to fill up, until they are
@@ -306,9 +326,13 @@ impl Outbox {
         stop: CancellationToken,
         flush: impl FlushLimit,
     ) {
+        let sender = self.sender.clone();
+        let saved = alloy_system::spawn_blocking(move || wal::renaming::save_destination(&sender));
         let kept = agent.as_ref().map(Ownership::shared::<kept_wals::KeptWals>);
         let kept = kept.unwrap_or_default();
         let mut dispatching = Box::pin(kept.send_until(&stop, &self.logs)).await;
+        // The task holds the log, which a successor opens again.
+        let _ = tokio::time::timeout(DISK_TIMEOUT, saved).await;
         let mut patience = flush.limit();
         // A component that has a successor has no patience, because its logs are continued.
         let deadline = agent.and_then(|agent| agent.loss_deadline());

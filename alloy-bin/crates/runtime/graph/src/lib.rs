@@ -18,6 +18,7 @@
 //! | `live_debugging.rs` | the data of a component, for watchers |
 //! | `running.rs` | the running graph, and reloads as transactions |
 //! | `reloading.rs` | the way from the files to a transaction |
+//! | `renaming.rs` | the WALs of renamed writers |
 //! | `staging.rs`, `snapshot.rs` | staged rollouts; the files at one time, and the last good ones on disk |
 //! | `shared_work.rs` | the changes that all members load at once |
 //! | `normal.rs`, `monitor.rs` | compares the components with what was normal, and lists the deviations |
@@ -51,6 +52,7 @@ mod normal;
 mod plan;
 mod reloading;
 mod remotecfg;
+mod renaming;
 mod running;
 mod shared_work;
 mod shown;

@@ -279,11 +279,20 @@ impl Live {
     /// Replaces the component by a new one. The old one first releases its files; components that
     /// send to it wait. If this fails, a component with the old arguments is built instead.
     async fn rebuild(&self, given: Given, old: Option<Given>) -> Result<(), Diagnostics> {
-        // A component that was never started must not start now.
-        let is_started = self.lock().was_started;
+        self.release().await;
+        self.build_again(given, old).await
+    }
+
+    /// Stops the component with the usual patience.
+    pub(super) async fn stop_in_time(&self) {
+        self.stop(Instant::now() + STOP_PATIENCE).await;
+    }
+
+    /// Stops the component for a successor, and waits until it has released its files. Components that send to it wait.
+    pub(super) async fn release(&self) {
         let is_released = self.context.exports.close();
         self.context.removal.is_for_successor(true);
-        self.stop(Instant::now() + STOP_PATIENCE).await;
+        self.stop_in_time().await;
         self.context.removal.is_for_successor(false);
         let weak = self
             .lock()
@@ -298,6 +307,23 @@ impl Live {
             // the scheduler.
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
+    }
+
+    /// Makes the receivers of a released component refuse batches, because it gets no successor for which they could wait.
+    pub(super) fn refuse_batches(&self) {
+        for (name, placeholder) in self.registration.exports {
+            self.context.exports.set(name, placeholder());
+        }
+    }
+
+    /// Builds a component that was released, with the `old` arguments if that fails with the `given` ones.
+    pub(super) async fn build_again(
+        &self,
+        given: Given,
+        old: Option<Given>,
+    ) -> Result<(), Diagnostics> {
+        // A component that was never started must not start now.
+        let is_started = self.lock().was_started;
         let result = match self.build(given).await {
             Ok(()) => Ok(()),
             Err(diagnostics) => {

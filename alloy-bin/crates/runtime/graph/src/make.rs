@@ -44,6 +44,14 @@ pub(super) enum Step {
 }
 
 impl Step {
+    /// Returns the component if it is new.
+    pub(super) fn new_component(&self) -> Option<Arc<Live>> {
+        match self {
+            Step::Start(live) => Some(live.clone()),
+            Step::Apply(..) | Step::Reword(..) => None,
+        }
+    }
+
     /// Returns the id of the component if it is new or gets other arguments.
     pub(super) fn changed(&self) -> Option<Arc<str>> {
         match self {

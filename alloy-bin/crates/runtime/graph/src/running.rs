@@ -37,6 +37,7 @@ use super::node::{Node, Role};
 use super::normal::Purpose;
 use super::reloading::Trigger;
 use super::remotecfg::{self, Offered};
+use super::renaming::Renaming;
 use super::snapshot::{Notes, Snapshot};
 use super::staging::Staging;
 use super::status::Status;
@@ -184,6 +185,9 @@ impl Checked {
         };
         graph.inner.status.attempted(&parsed.original, &contents);
         let (first, _) = graph.inner.clone().make(Arc::new(parsed), contents).await?;
+        let all: Vec<_> = components(&first.nodes).cloned().collect();
+        // No component runs, so nothing is left to finish.
+        Renaming::begin(graph.inner.storage(), &all, &all).await;
         graph.inner.status.succeeded(first.hash());
         graph.inner.status.decided();
         // New components start only when the graph runs.
@@ -505,6 +509,9 @@ impl Inner {
 
     /// Replaces the running configuration by the next one.
     async fn commit(&self, next: State, steps: Vec<Step>) -> Result<(), String> {
+        let new: Vec<_> = steps.iter().filter_map(Step::new_component).collect();
+        let configured: Vec<_> = components(&next.nodes).cloned().collect();
+        let renaming = Renaming::begin(self.storage(), &new, &configured).await;
         let mut applied: Vec<(&Arc<Live>, Given)> = Vec::new();
         for step in &steps {
             let Step::Apply(live, given) = step else {
@@ -522,7 +529,7 @@ impl Inner {
                 }
                 let error = diagnostics.render(&next.sources);
                 // Dropping new components closes their files.
-                blocking(move || drop((next, steps))).await;
+                blocking(move || drop((next, steps, new, configured))).await;
                 return Err(error);
             }
             applied.push((live, before));
@@ -537,20 +544,29 @@ impl Inner {
         }
         let old = self.adopt(next);
         // IMPORTANT: this comes first, because a new component may continue the work of a removed one.
-        let removed = stop_order(&old, &kept);
+        let mut removed = stop_order(&old, &kept);
         removed
             .iter()
             .flatten()
             .for_each(|live| live.context.removal.announce());
         for step in steps {
             match step {
-                Step::Start(live) => live.start(),
+                Step::Start(live) if !renaming.concerns(&live) => live.start(),
                 Step::Reword(live, given) => live.reword(given),
-                Step::Apply(..) => {}
+                Step::Start(_) | Step::Apply(..) => {}
             }
         }
+        let groups = removed.iter_mut();
+        let renamed = groups.flat_map(|group| group.extract_if(.., |live| renaming.concerns(live)));
+        let renamed: Vec<_> = renamed.collect();
         stop_all(removed).await;
-        blocking(move || drop(old)).await;
+        let waiting: Vec<_> = new
+            .into_iter()
+            .filter(|live| renaming.concerns(live))
+            .collect();
+        renaming.finish(&waiting, &renamed).await;
+        waiting.iter().for_each(|live| live.start());
+        blocking(move || drop((old, renamed))).await;
         Ok(())
     }
 

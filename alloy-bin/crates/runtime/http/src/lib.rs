@@ -3,6 +3,7 @@
 //! | file | content |
 //! | --- | --- |
 //! | `options.rs` | the options of a client: attributes and blocks that are the same for all components |
+//! | `sender_hash.rs` | a hash of the values by which a server tells senders apart |
 //! | `client.rs` | the client: headers, authorization, redirects |
 //! | `redirect.rs` | which redirects are followed, and what another origin may see |
 //! | `failure.rs` | the reasons for a request without an answer |
@@ -57,6 +58,7 @@ mod redirect;
 mod repeat;
 mod retry_after;
 mod round_robin;
+mod sender_hash;
 mod sockets;
 mod stream;
 mod tls;

@@ -47,6 +47,8 @@ struct Core {
     is_unable: AtomicBool,
     /// The number of times that an endpoint has opened this destination.
     openings: AtomicU64,
+    /// True if the next endpoint that opens this destination has another WAL, whose saved state counts.
+    is_discarded: AtomicBool,
     /// The value of `Backlogs::changes` in the file.
     saved: AtomicU64,
 }
@@ -123,7 +125,12 @@ impl Destinations {
         let channels: Vec<String> = names.iter().map(|name| channel_of(name.as_ref())).collect();
         let mut by_channel = lock(&self.by_channel);
         let known = channels.iter().find_map(|channel| by_channel.get(channel));
+        if let Some(discarded) = known.filter(|core| core.is_discarded.load(Ordering::Relaxed)) {
+            // This cancels its withdrawal.
+            discarded.openings.fetch_add(1, Ordering::Relaxed);
+        }
         let core = known
+            .filter(|core| !core.is_discarded.load(Ordering::Relaxed))
             .cloned()
             .unwrap_or_else(|| self.load_destination(component, &file));
         by_channel.retain(|_, other| !Arc::ptr_eq(other, &core));
@@ -164,6 +171,7 @@ impl Destinations {
             changed: Notify::new(),
             is_unable: AtomicBool::new(false),
             openings: AtomicU64::new(0),
+            is_discarded: AtomicBool::new(false),
         })
     }
 
@@ -360,6 +368,13 @@ impl Destination {
     #[doc(hidden)]
     pub fn withdraw_empty(&self) {
         self.withdraw_after(Duration::ZERO);
+    }
+
+    /// Does the same as [`Destination::withdraw_later`] for an endpoint that has never run, and is opened again with the
+    /// WAL of a removed component.
+    pub fn discard(&self) {
+        self.core.is_discarded.store(true, Ordering::Relaxed);
+        self.withdraw_later();
     }
 
     fn withdraw_after(&self, patience: Duration) {

@@ -145,11 +145,17 @@ fn assign(names: &[String]) -> Vec<usize> {
 pub(crate) struct OfSignal {
     pub(crate) slots: Arc<Slots>,
     pub(crate) signal: Signal,
+    /// The settings of the resolver, as text.
+    pub(crate) source: String,
 }
 
 impl Backends for OfSignal {
     fn url(&self, lane: u64) -> Option<Uri> {
         self.slots.url(lane, self.signal)
+    }
+
+    fn source(&self) -> String {
+        self.source.clone()
     }
 }
 

@@ -21,7 +21,7 @@ use super::record_batch::RecordBatch;
 use crate::sending::sender::Sender;
 use crate::wal::endpoint_log::{EndpointLog, WINDOW};
 use crate::wal::unowned::SET_ASIDE;
-use crate::{LogLimits, LogState, Options};
+use crate::{LogLimits, LogState, Options, Outbox};
 use alloy_cluster::delivery::{Copied, CopyName, CopySize, LogName};
 use alloy_ownership::internal::lock;
 use alloy_ownership::{BacklogStatus, Destination};
@@ -50,6 +50,8 @@ pub(crate) struct Logs {
     pub(crate) gone: watch::Sender<Vec<BacklogStatus>>,
     /// True while logs can be adopted. Locked while an adopted log grows or is removed.
     pub(super) is_running: AsyncMutex<bool>,
+    /// Set if the WAL of a removed component is about to replace these logs, with its endpoint if that still runs.
+    pub(crate) former: OnceLock<Option<Outbox>>,
     adopted: Mutex<BTreeMap<CopyName, Arc<Sender>>>,
     copies: Mutex<BTreeMap<CopyName, Arc<EndpointLog>>>,
 }
@@ -64,7 +66,10 @@ impl Drop for Logs {
             && has_never_run
             && has_runtime
         {
-            self.withdraw(destination);
+            match self.former.get() {
+                Some(_) => destination.discard(),
+                None => self.withdraw(destination),
+            }
         }
     }
 }
@@ -85,6 +90,7 @@ impl Logs {
             link: OnceLock::new(),
             gone: watch::Sender::default(),
             is_running: AsyncMutex::new(true),
+            former: OnceLock::new(),
             adopted: Mutex::new(adopted),
             copies: Mutex::new(copies),
         })

@@ -66,6 +66,9 @@ pub trait Backends: std::fmt::Debug + Send + Sync {
     /// Returns the URL for the data of a lane at this moment, or `None` if no backend is known. This is asked again
     /// for each attempt, so data for a backend that is gone goes to another.
     fn url(&self, lane: u64) -> Option<Uri>;
+
+    /// Returns a text that tells where the backends are found. It is the same after a restart.
+    fn source(&self) -> String;
 }
 
 /// The protocol of requests and answers.

@@ -11,6 +11,7 @@
 //! | `flusher.rs` | the thread that writes, syncs and cleans up the log, also while the disk is full |
 //! | `record.rs`, `framing.rs` | one record of the log: a small header and a ready-to-send piece of a request body |
 //! | `reassignment.rs` | which endpoint gets the log of an endpoint that was removed |
+//! | `renaming.rs` | which new component gets the log of a component that was removed |
 //! | `journal.rs` | the log of a component that keeps data for a while before it passes it on |
 //! | `open_logs.rs`, `unowned.rs` | the logs that are open, and the logs on disk that belong to no endpoint |
 //! | `predecessor.rs` | the WALs that Grafana Alloy or Prometheus has left |
@@ -33,6 +34,7 @@ pub(crate) mod prepared_bases;
 pub(crate) mod reassignment;
 pub(crate) mod record;
 pub(crate) mod refused;
+pub(crate) mod renaming;
 pub(crate) mod set_aside;
 pub(crate) mod stored;
 pub(crate) mod unowned;

@@ -19,6 +19,10 @@ struct Two {
 }
 
 impl Backends for Two {
+    fn source(&self) -> String {
+        "two".to_owned()
+    }
+
     fn url(&self, lane: u64) -> Option<Uri> {
         self.was_asked.lock().unwrap()[lane as usize] = true;
         self.urls.lock().unwrap()[lane as usize].clone()
