@@ -44,6 +44,7 @@ mod retry_after;
 mod secrets;
 mod service_manager;
 mod shared_files;
+mod short_lived_files;
 mod stored;
 mod swap;
 mod syntax_diagnostics;

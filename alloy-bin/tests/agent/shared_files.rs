@@ -1,5 +1,7 @@
 //! Positions in shared files belong to the cluster: real agents are restarted together, get new labels one after the
-//! other, or lack a mount. Each line has to be stored once, with one time and one label set.
+//! other, get new names, or lack a mount. Each line has to be stored once, with one time and one label set.
+
+mod new_names;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -116,6 +118,12 @@ impl Cluster {
             self.receiver.push_url()
         );
         fs::write(self.path(member, "alloy"), text).expect("a writable folder");
+    }
+
+    /// Changes a text in the configuration of a member.
+    fn edit(&self, member: usize, change: impl Fn(String) -> String) {
+        let text = fs::read_to_string(self.path(member, "alloy")).expect("a readable file");
+        fs::write(self.path(member, "alloy"), change(text)).expect("a writable folder");
     }
 
     /// Returns the sum of a metric over its labels on one member.

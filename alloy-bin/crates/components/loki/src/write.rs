@@ -161,7 +161,11 @@ impl EndpointArguments {
         let mut options =
             self.common
                 .options(&fixed, self.retry, batching, wal, &context.storage)?;
-        options.clearance = Some(Arc::new(context.ownership.owner_fence()));
+        let fence = context
+            .ownership
+            .owner_fence()
+            .of_wal(&context.id, &options.directory);
+        options.clearance = Some(Arc::new(fence));
         Ok((
             options,
             Policy::default()

@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 use crate::backlogs::BACKLOGS;
 use crate::files::log_shard::{LOOKUPS, deliver_lookup};
 use crate::files::periods::{PERIODS, ask_about_periods, deliver_periods};
+use crate::files::readers::{READERS, deliver_to_readers};
 use crate::inspection::costs::COSTS;
 use crate::inspection::diagnosis::PROBLEMS;
 use crate::inspection::facts::FACTS;
@@ -54,6 +55,8 @@ impl Ownership {
             deliver_periods(self.member(), self.shards(), component, message);
         } else if let Some(component) = message.channel.strip_suffix(LOOKUPS) {
             deliver_lookup(self.member(), self.shards(), component, message);
+        } else if let Some(component) = message.channel.strip_suffix(READERS) {
+            deliver_to_readers(self.member(), self.shards(), component, message);
         } else if let Some(component) = message.channel.strip_suffix(FACTS) {
             self.deliver_facts(component, message);
         } else if message.channel == PROBLEMS {

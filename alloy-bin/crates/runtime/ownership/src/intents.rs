@@ -239,6 +239,11 @@ impl Intents {
             .is_some_and(|acting| acting.id() == lines.tenure)
     }
 
+    /// Returns true if a period of the key is in progress here.
+    pub(super) fn has_period(&self, key: u64) -> bool {
+        self.acting.contains_key(&key)
+    }
+
     /// Notes that this version of a key's state is in this node's file.
     pub(super) fn handle_saved(&mut self, key: u64, version: Version) {
         if let Some(acting) = self.acting.get_mut(&key) {

@@ -156,7 +156,7 @@ impl Ownership {
     /// [`LogShard::restore`].
     pub fn shard_of_logs(&self, component: &str, sharing: Sharing, folder: &Path) -> LogShard {
         let shard = self.shard_of_files(component, sharing);
-        LogShard::new(&self.parts.member, shard, folder)
+        LogShard::new(&self.parts.member, &self.parts.shards, shard, folder)
     }
 }
 

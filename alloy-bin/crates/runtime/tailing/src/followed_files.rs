@@ -19,10 +19,10 @@ use crate::legacy::Offsets;
 use crate::pool::{READERS_MAX, Report};
 use crate::predecessors::Predecessors;
 use crate::{Begin, Bookmark, Bookmarks, Boot, Event, Journal, Metrics, Pool, Position, Recovery};
-use alloy_component::internal::Scope;
+use alloy_component::internal::{FolderWatches, Scope};
 use alloy_component::{Context, Fanout, Health, LogsReceiver};
 use alloy_formats::telemetry::{Collect, Labels, LogBatch, Page};
-use alloy_ownership::{Inherited, Keeper, Origin, Ownership, Sharing, Turn};
+use alloy_ownership::{Inherited, Origin, Ownership, Sharing, Turn};
 use alloy_system::{finished, join, now_ns, now_s};
 
 mod arguments;
@@ -68,6 +68,7 @@ struct Base {
     /// time.
     legacy: Arc<Offsets>,
     component: Arc<Component>,
+    watches: Arc<FolderWatches>,
     health: Health,
     metrics: Arc<Metrics>,
 }
@@ -86,6 +87,7 @@ impl FollowedFiles {
         let legacy = Arc::new(targets::legacy(&id, &arguments, &storage)?);
         let base = Base {
             component: Arc::new(Component::new(&id, &storage, removal, ownership.shared())),
+            watches: ownership.shared(),
             id,
             storage,
             boot: Boot::current(),
@@ -134,12 +136,10 @@ async fn drive(
 ) {
     let component = Arc::clone(&base.component);
     let _running = component.run();
-    let predecessors = match turns.keeper() {
-        // The positions of shared files belong to the cluster, under the name of the component.
-        Some(_) => Some(Predecessors::default()),
-        None => renamed::predecessors(&base, stop).await,
-    };
-    let Some(predecessors) = predecessors else {
+    let sharing = turns
+        .keeper()
+        .map_or(Sharing::Alone, |_| Sharing::Clustered);
+    let Some(mut predecessors) = renamed::predecessors(&base, sharing, stop).await else {
         return turns.close().await;
     };
     let first = arguments.borrow_and_update().clone();
@@ -147,9 +147,9 @@ async fn drive(
     let recovery = finished(
         alloy_system::spawn_blocking(move || Recovery::open(&folder, boot.as_ref())).await,
     );
-    turns.restore(&recovery.bookmarks);
-    let mut driver = Driver::new(base, first, recovery, predecessors, turns.keeper()).await;
-    turns.set_files(&driver.targets);
+    turns.restore(&recovery.bookmarks, &mut predecessors);
+    let mut driver = Driver::new(base, first, recovery, predecessors, &turns).await;
+    driver.tell_files(&turns);
     let mut save_at = Instant::now() + SAVE_EVERY;
     let mut looked_at = Instant::now();
     loop {
@@ -163,13 +163,13 @@ async fn drive(
                     break;
                 }
                 driver.set_arguments(new).await;
-                turns.set_files(&driver.targets);
+                driver.tell_files(&turns);
             }
-            () = targets::look_again(&driver.arguments, looked_at) => {
+            () = targets::look_again(&driver.arguments, looked_at, driver.known.hints()) => {
                 looked_at = Instant::now();
                 if driver.look(Scope::All).await {
                     driver.find_relabelled();
-                    turns.set_files(&driver.targets);
+                    driver.tell_files(&turns);
                 }
             }
             turn = turns.next() => driver.handle_turn(turn, &turns),
@@ -179,6 +179,7 @@ async fn drive(
             result = join(&mut driver.save) => driver.handle_saved(result),
             () = tokio::time::sleep_until(save_at) => {
                 driver.start_save();
+                driver.mark_shared_predecessors();
                 driver.tell_health();
                 driver.pool.check_given_up();
                 let lent = turns.report_unreadable(driver.pool.unreadable().collect());
@@ -215,6 +216,8 @@ struct Driver {
     inherited: BTreeSet<Arc<str>>,
     /// The folders of the predecessors that are marked after the next save.
     replaced: BTreeSet<PathBuf>,
+    /// The folders of the predecessors with shared files that are marked once their states are saved here.
+    replaced_shared: Vec<PathBuf>,
     tries: Tries,
     bookmarks: Bookmarks,
     /// True if there were bookmarks, but they cannot be read.
@@ -240,8 +243,9 @@ impl Driver {
         arguments: Arc<Arguments>,
         recovery: Recovery,
         predecessors: Predecessors,
-        keeper: Option<Keeper>,
+        turns: &impl Turns,
     ) -> Self {
+        let keeper = turns.keeper();
         let Recovery {
             mut bookmarks,
             lost,
@@ -288,6 +292,7 @@ impl Driver {
             predecessors,
             inherited: BTreeSet::new(),
             replaced: BTreeSet::new(),
+            replaced_shared: Vec::new(),
             tries: Tries::default(),
             bookmarks,
             are_bookmarks_lost: lost.is_some(),
@@ -299,7 +304,8 @@ impl Driver {
             flushing: JoinSet::new(),
         };
         if let Some(keeper) = keeper {
-            driver.pool.set_keeper(keeper);
+            let readers = turns.readers(driver.pool.answerer());
+            driver.pool.set_keeper(keeper, readers);
         }
         driver.take_over_positions();
         let keys: Vec<u64> = driver.targets.keys().copied().collect();
@@ -575,6 +581,7 @@ impl Driver {
             turns.stopped_for_good(key, position.map(|position| position.encode()));
         }
         tokio::join!(self.save_last(), turns.close());
+        self.mark_shared_predecessors();
     }
 }
 

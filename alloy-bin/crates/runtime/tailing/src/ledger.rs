@@ -17,6 +17,8 @@ use alloy_component::files::text_to_path;
 use alloy_formats::telemetry::Labels;
 use alloy_system::now_ns;
 
+pub(crate) mod members;
+
 /// The maximum number of files that are remembered although nobody reads them any more. A rotated
 /// file is looked for soon or never.
 const LEFT_MAX: usize = 4096;
@@ -124,6 +126,8 @@ struct Entry {
     content: Option<NonZeroU64>,
     /// True if the tail of another path has asked for the file while it was being read.
     is_wanted: bool,
+    /// True if another member has asked for the file after it was left, and reads on there.
+    is_taken: bool,
 }
 
 /// The access of one tail to the ledger.
@@ -174,7 +178,7 @@ impl Claims {
         let mut files = self.lock();
         let entry = files.entry(key).or_insert_with(|| self.reading());
         if entry.reader == self.path {
-            (entry.left_at, entry.is_wanted) = (None, false);
+            (entry.left_at, entry.is_wanted, entry.is_taken) = (None, false, false);
             return Claim::Granted;
         }
         let Some(position) = entry.left_at.take() else {
@@ -275,7 +279,7 @@ impl Claims {
         let entry = files
             .entry((inode, self.stream))
             .or_insert_with(|| self.reading());
-        let is_own = entry.reader == self.path;
+        let is_own = entry.reader == self.path && !entry.is_taken;
         if is_own {
             entry.left_at = None;
         }
@@ -301,6 +305,7 @@ impl Claims {
             birth: None,
             content: None,
             is_wanted: false,
+            is_taken: false,
         }
     }
 

@@ -17,6 +17,7 @@
 //! | `rotated.rs` | files that were rotated from a path, also those next to the target of a link |
 //! | `rotated_name.rs` | the meaning of their names: which file is older |
 //! | `ledger.rs` | the table of files: which tail reads which file, so that a rotated file is not read twice |
+//! | `ledger/members.rs`, `tail/elsewhere.rs` | the same for shared files, whose names belong to different members |
 //! | `originals.rs`, `tail/copies.rs` | the files of that table by their content, so that a copy is not read twice |
 //! | `given_up.rs` | the warning for lines in rotated files that are no longer read |
 //! | `put_off.rs` | lines that stay in the file until the next ones are written |

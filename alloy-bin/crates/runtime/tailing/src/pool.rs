@@ -30,6 +30,7 @@ use alloy_component::internal::note_no_instance;
 use alloy_component::{Condition, Fanout, Fault};
 use alloy_formats::telemetry::{Labels, LogBatch};
 use alloy_ownership::Keeper;
+use alloy_ownership::internal::{Answerer, Readers};
 use alloy_system::{finished, join};
 use folders::Folders;
 use leaving::Leaving;
@@ -202,6 +203,7 @@ impl Pool {
             steps: Steps::new(room.clone()),
             room,
             keeper: None,
+            readers: None,
         };
         Pool {
             reading: Arc::new(shared.options.reading),
@@ -608,13 +610,25 @@ impl Pool {
         }
     }
 
-    /// Makes the readers ask the keeper before they read a batch and before they offer it.
-    pub(crate) fn set_keeper(&mut self, keeper: Keeper) {
+    /// Makes the readers ask the keeper before they read a batch and before they offer it. They ask the `readers` of
+    /// the other members about rotated files.
+    pub(crate) fn set_keeper(&mut self, keeper: Keeper, readers: Option<Readers>) {
         self.ledger.set_shared();
         self.shared = Arc::new(Shared {
             keeper: Some(keeper),
+            readers: readers.map(Arc::new),
             ..Shared::clone(&self.shared)
         });
+    }
+
+    /// Returns the function that answers the questions of other members about rotated files.
+    pub(crate) fn answerer(&self) -> Box<Answerer> {
+        let ledger = Arc::downgrade(&self.ledger);
+        Box::new(move |question| {
+            ledger
+                .upgrade()
+                .map_or_default(|ledger| ledger.answer(question))
+        })
     }
 
     /// Sets the labels of the batches that a file repeats, each with the time of the last batch that has them.

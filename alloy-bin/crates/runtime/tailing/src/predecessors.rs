@@ -15,6 +15,8 @@ use super::components::{Component, Components};
 use super::journal::path_hash;
 use super::tail::Slot;
 use super::{Bookmarks, Boot, Journal, Position};
+use alloy_ownership::Sharing;
+use alloy_ownership::internal::FormerStates;
 
 /// The mark in the folder of a predecessor.
 const REPLACED: &str = "replaced";
@@ -32,6 +34,8 @@ static LOADED: Mutex<BTreeMap<PathBuf, Weak<Predecessor>>> = Mutex::new(BTreeMap
 #[derive(Debug, Default)]
 pub(super) struct Predecessors {
     all: Vec<Arc<Predecessor>>,
+    /// Those that have shared their files in a cluster, each with its ID and its folder.
+    shared: Vec<(String, PathBuf, FormerStates)>,
     components: Arc<Components>,
 }
 
@@ -57,15 +61,16 @@ pub(super) struct Inheritance {
 
 impl Predecessors {
     /// Returns true if the component with this folder has no positions, or another one has gone on from them. Blocks.
-    pub(super) fn are_needed(folder: &Path) -> bool {
-        let is_needed = !Bookmarks::exist(folder) || replaced_at(folder).is_some();
+    pub(super) fn are_needed(folder: &Path, sharing: Sharing) -> bool {
+        let has_states = sharing == Sharing::Clustered && FormerStates::file(folder).exists();
+        let is_needed = !Bookmarks::exist(folder) && !has_states || replaced_at(folder).is_some();
         // The file is missing in most cases. If it cannot be removed, the next save makes it outdated.
         let _ = fs::remove_file(folder.join(REPLACED));
         is_needed
     }
 
-    /// Loads the predecessors of a component. Blocks.
-    pub(super) fn load(component: &Component, boot: Option<&Boot>) -> Self {
+    /// Returns the folders of the removed components whose positions nobody has taken, with their times. Blocks.
+    fn folders(component: &Component) -> Vec<(SystemTime, PathBuf)> {
         let mut folders = Vec::new();
         if let Some(root) = component.root() {
             find_folders(root, DEPTH_MAX, &mut folders);
@@ -78,6 +83,48 @@ impl Predecessors {
         let mut folders: Vec<_> = folders.into_iter().filter_map(dated).collect();
         folders.sort_unstable_by(|one, other| other.cmp(one));
         folders.truncate(PREDECESSORS_MAX);
+        folders
+    }
+
+    /// Loads the predecessors of a component that shares its files. Blocks.
+    pub(super) fn load_shared(component: &Component) -> Self {
+        let load = |(_, folder): (SystemTime, PathBuf)| {
+            let states = FormerStates::load(&folder)?;
+            // The states are outdated if the component has run without a cluster since.
+            if Bookmarks::load(&folder).is_ok_and(|bookmarks| bookmarks.were_saved_alone()) {
+                return None;
+            }
+            let id = folder.strip_prefix(component.root()?).ok()?.to_str()?;
+            Some((id.to_owned(), folder, states))
+        };
+        Predecessors {
+            shared: Self::folders(component)
+                .into_iter()
+                .filter_map(load)
+                .collect(),
+            ..Predecessors::default()
+        }
+    }
+
+    /// Returns the states of the predecessors that have shared their files.
+    pub(super) fn shared_states(&mut self) -> impl Iterator<Item = &mut FormerStates> {
+        self.shared.iter_mut().map(|(.., states)| states)
+    }
+
+    /// Removes those of them that have read one of these paths, and returns their IDs and folders.
+    pub(super) fn take_shared<'a>(
+        &mut self,
+        paths: impl Iterator<Item = &'a str> + Clone,
+    ) -> Vec<(String, PathBuf)> {
+        let taken = self.shared.extract_if(.., |(.., states)| {
+            paths.clone().any(|path| states.has_file(path))
+        });
+        taken.map(|(id, folder, _)| (id, folder)).collect()
+    }
+
+    /// Loads the predecessors of a component that reads its files alone. Blocks.
+    pub(super) fn load(component: &Component, boot: Option<&Boot>) -> Self {
+        let folders = Self::folders(component);
         // The map is never left half changed, so a poisoned lock does no harm.
         let mut loaded = LOADED.lock().unwrap_or_else(PoisonError::into_inner);
         loaded.retain(|_, predecessor| predecessor.strong_count() > 0);
@@ -92,6 +139,7 @@ impl Predecessors {
         };
         Predecessors {
             all: folders.into_iter().filter_map(load).collect(),
+            shared: Vec::new(),
             components: component.all().clone(),
         }
     }
@@ -172,7 +220,8 @@ impl Predecessor {
     }
 }
 
-fn is_behind(one: &Position, other: &Position) -> bool {
+/// Returns true if the first of two positions of a path is before the second.
+pub(super) fn is_behind(one: &Position, other: &Position) -> bool {
     let is_same_file = one.identity.inode == other.identity.inode;
     if is_same_file {
         (one.offset, one.last_ns) < (other.offset, other.last_ns)
@@ -192,7 +241,9 @@ fn written_at(folder: &Path) -> Option<SystemTime> {
     let files = ["bookmarks.json", "bookmarks.changes", "bookmarks.journal"];
     files
         .iter()
-        .filter_map(|name| modified(&folder.join(name)))
+        .map(|name| folder.join(name))
+        .chain([FormerStates::file(folder)])
+        .filter_map(|file| modified(&file))
         .max()
 }
 
@@ -200,14 +251,14 @@ fn modified(path: &Path) -> Option<SystemTime> {
     fs::metadata(path).ok()?.modified().ok()
 }
 
-/// Adds the folders that have bookmarks, also those in the folders of modules.
+/// Adds the folders that have positions, also those in the folders of modules.
 fn find_folders(folder: &Path, depth_max: usize, found: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
         if !entry.file_type().is_ok_and(|kind| kind.is_dir()) {
             continue;
         }
         let path = entry.path();
-        if Bookmarks::exist(&path) {
+        if Bookmarks::exist(&path) || FormerStates::file(&path).exists() {
             found.push(path);
         } else if depth_max > 0 && may_be_module(&entry.file_name().to_string_lossy()) {
             find_folders(&path, depth_max - 1, found);

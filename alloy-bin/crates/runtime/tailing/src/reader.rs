@@ -22,6 +22,7 @@ use alloy_component::Fanout;
 use alloy_component::files::path_to_text;
 use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream, Origin};
 use alloy_ownership::Keeper;
+use alloy_ownership::internal::Readers;
 use alloy_system::now_ns;
 
 /// The number of blocks that a reader delivers before it makes room for other files.
@@ -53,6 +54,7 @@ pub(super) struct Shared {
     pub(super) steps: Steps,
     /// `None` unless the members of a cluster share the files.
     pub(super) keeper: Option<Keeper>,
+    pub(super) readers: Option<Arc<Readers>>,
 }
 
 /// The labels of repeated batches, each with the time of the last batch that has them.
@@ -162,6 +164,13 @@ impl Reader {
             }
             let chunk = match step {
                 Ok(Step::Batch(chunk)) => chunk,
+                Ok(Step::Idle) if let Some(question) = tail.question() => {
+                    drop(taken);
+                    if let Some(answers) = self.ask(&question).await {
+                        tail.handle_answers(&answers);
+                    }
+                    continue;
+                }
                 Ok(Step::Idle) => return Some((tail, ReadResult::CaughtUp { has_read })),
                 Err(error) => return Some((tail, ReadResult::Failed(error))),
             };
@@ -181,6 +190,14 @@ impl Reader {
             tail = self.end(tail).await?;
         }
         Some((tail, ReadResult::More))
+    }
+
+    /// Returns the answers of the other members to a question, or `None` if the reader has to stop.
+    async fn ask(&self, question: &[u8]) -> Option<Vec<bytes::Bytes>> {
+        match &self.shared.readers {
+            Some(readers) => self.stop.run_until_cancelled(readers.ask(question)).await,
+            None => Some(Vec::new()),
+        }
     }
 
     /// Returns false if another member may have taken over the file.

@@ -582,6 +582,7 @@ impl Drop for Tail {
 }
 
 mod copies;
+mod elsewhere;
 mod leaving;
 mod lingering;
 mod opening;

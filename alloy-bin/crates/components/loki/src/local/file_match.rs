@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use alloy_component::files::Glob;
-use alloy_component::internal::{Matches, Scope, file_value};
+use alloy_component::internal::{FolderHints, Matches, Scope, file_value};
 use alloy_component::{Component, Context, ExportType, Exports, SharedTarget, export};
 use alloy_config::{Body, Decode, Value};
 
@@ -58,6 +58,7 @@ pub struct FileMatch {
     arguments: watch::Sender<Arc<Arguments>>,
     /// The targets are shared with the components that use them: a new file does not cause copies of all targets.
     matches: Arc<Mutex<Matches<Value>>>,
+    hints: FolderHints,
 }
 
 #[async_trait]
@@ -68,7 +69,9 @@ impl Component for FileMatch {
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
-        let matches = Arc::new(Mutex::new(Matches::new(file_value)));
+        let matches = Matches::new(file_value, context.ownership.shared());
+        let hints = matches.hints();
+        let matches = Arc::new(Mutex::new(matches));
         // The components that refer to the targets are created next, and should have the targets
         // from the beginning.
         if let Some(targets) = search(&matches, &arguments, Scope::All) {
@@ -78,6 +81,7 @@ impl Component for FileMatch {
             exports: context.exports,
             arguments: watch::Sender::new(Arc::new(arguments)),
             matches,
+            hints,
         })
     }
 
@@ -97,13 +101,14 @@ impl Component for FileMatch {
             if scope == Scope::All {
                 searched_at = Instant::now();
             }
-            tokio::select! {
+            let has_hint = tokio::select! {
                 () = stop.cancelled() => return,
-                _ = arguments.changed() => {}
-                () = tokio::time::sleep(period.saturating_sub(searched_at.elapsed())) => {}
-            }
+                () = self.hints.next() => true,
+                _ = arguments.changed() => false,
+                () = tokio::time::sleep(period.saturating_sub(searched_at.elapsed())) => false,
+            };
             // Targets that change all the time must not put off the search for the others.
-            scope = match searched_at.elapsed() < period {
+            scope = match searched_at.elapsed() < period && !has_hint {
                 true => Scope::New,
                 false => Scope::All,
             };

@@ -2,12 +2,13 @@
 //! without trying each.
 
 use std::cell::{Cell, OnceCell};
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::ffi::OsString;
 use std::path::Path;
 use std::rc::Rc;
 use std::{fs, io};
 
+use super::folder_watches::{WATCHES_MAX, WatchedFolders};
 use super::name_glob::NameGlob;
 use super::name_index::NameIndex;
 
@@ -19,7 +20,9 @@ const UNINDEXED_MAX: usize = 16;
 
 /// The folders that a search has listed.
 #[derive(Default)]
-pub(super) struct Listings {
+pub(super) struct Listings<'a> {
+    /// The watches that the search sets, and the folders for which it has done so.
+    watches: Option<(&'a WatchedFolders, HashSet<OsString>)>,
     by_path: HashMap<OsString, Rc<Listing>>,
     kept: usize,
 }
@@ -39,12 +42,32 @@ pub(super) struct Entry {
     pub(super) kind: fs::FileType,
 }
 
-impl Listings {
+impl<'a> Listings<'a> {
+    /// Begins a search that watches its folders.
+    pub(super) fn watching(watches: &'a WatchedFolders) -> Self {
+        Listings {
+            watches: Some((watches, HashSet::new())),
+            ..Listings::default()
+        }
+    }
+
+    /// Watches a folder in which a match may appear, unless this search has done so. Blocks.
+    pub(super) fn watch(&mut self, folder: &Path) {
+        if let Some((watches, folders)) = &mut self.watches
+            && folders.len() < WATCHES_MAX
+            && !folders.contains(folder.as_os_str())
+        {
+            folders.insert(folder.into());
+            watches.watch(folder);
+        }
+    }
+
     /// Lists a folder, unless this search has done so. Blocks.
     pub(super) fn of(&mut self, folder: &Path) -> Rc<Listing> {
         if let Some(listing) = self.by_path.get(folder.as_os_str()) {
             return Rc::clone(listing);
         }
+        self.watch(folder);
         let listing = Rc::new(Listing::read(folder));
         if self.kept < KEPT_MAX {
             self.kept += 1 + listing.entries.len();

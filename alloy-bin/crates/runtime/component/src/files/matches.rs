@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::hash::{Hash as _, Hasher as _};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use twox_hash::XxHash64;
 
+use super::folder_watches::{FolderHints, FolderWatches, WatchedFolders};
 use super::globs::{Age, PATH, pattern_of};
 use super::listing::Listings;
 use super::paths::Troubles;
@@ -32,6 +33,7 @@ pub struct Matches<T> {
     files: Files<T>,
     /// The limit of the last search; `None` before the first one.
     ignore_older_than: Option<Duration>,
+    folders: WatchedFolders,
 }
 
 /// One glob, with the result of its last search.
@@ -54,7 +56,7 @@ struct Files<T> {
 
 impl<T> Matches<T> {
     /// Creates an empty list. `make` is called once for each file, with the target of its glob and its path.
-    pub fn new(make: fn(&SharedTarget, &Arc<str>) -> T) -> Self {
+    pub fn new(make: fn(&SharedTarget, &Arc<str>) -> T, watches: Arc<FolderWatches>) -> Self {
         Matches {
             globs: Derived::default(),
             files: Files {
@@ -63,7 +65,13 @@ impl<T> Matches<T> {
                 has_changed: true,
             },
             ignore_older_than: None,
+            folders: WatchedFolders::new(watches),
         }
+    }
+
+    /// Returns the hints that a search of all globs may find new files.
+    pub fn hints(&self) -> FolderHints {
+        self.folders.hints()
     }
 
     /// Takes the present globs and searches for files, as [`find`](super::find) does. Returns true after the first
@@ -78,7 +86,12 @@ impl<T> Matches<T> {
         let is_whole = scope == Scope::All || limit_before != Some(ignore_older_than);
         let objects = globs.map(SharedTarget::object);
         let gone = self.globs.update(objects, Searched::new);
-        let (mut listings, mut troubles) = (Listings::default(), Troubles::default());
+        let began = Instant::now();
+        if is_whole {
+            self.folders.begin_whole_search();
+        }
+        let mut listings = Listings::watching(&self.folders);
+        let mut troubles = Troubles::default();
         let age = Age::new(ignore_older_than);
         for (target, glob) in self.globs.entries_mut() {
             if std::mem::take(&mut glob.is_new) || is_whole {
@@ -92,6 +105,9 @@ impl<T> Matches<T> {
         // This comes last, so that a file keeps its value if its glob is replaced by an equal one.
         for glob in gone {
             self.files.release(glob.paths, glob.labels);
+        }
+        if is_whole {
+            self.folders.end_whole_search(began.elapsed());
         }
         std::mem::take(&mut self.files.has_changed)
     }
@@ -130,7 +146,7 @@ impl Searched {
     fn search<T>(
         &mut self,
         target: &SharedTarget,
-        listings: &mut Listings,
+        listings: &mut Listings<'_>,
         age: Age,
         files: &mut Files<T>,
     ) {

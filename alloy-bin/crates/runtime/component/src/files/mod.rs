@@ -7,8 +7,10 @@
 //! | `paths.rs`, `name_glob.rs` | the glob of a path with its search, and that of one name |
 //! | `listing.rs`, `name_index.rs` | the folders of one search, and the names in them that a glob can match |
 //! | `path_text.rs` | paths as text |
-//! | `notices.rs` | notifications of the kernel |
+//! | `folder_watches.rs` | hints that the folders of globs have new files |
+//! | `notices.rs` | notifications of the kernel about single files |
 
+pub(crate) mod folder_watches;
 pub(crate) mod globs;
 mod listing;
 pub(crate) mod matches;

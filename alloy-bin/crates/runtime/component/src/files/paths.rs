@@ -111,7 +111,7 @@ impl Pattern {
         files
     }
 
-    pub(super) fn walk(&self, listings: &mut Listings) -> Found {
+    pub(super) fn walk(&self, listings: &mut Listings<'_>) -> Found {
         let mut walk = Walk {
             listings,
             found: Vec::new(),
@@ -247,8 +247,8 @@ fn matches(parts: &[Part], names: &[impl AsRef<str>]) -> bool {
 }
 
 /// The search for one pattern.
-struct Walk<'a> {
-    listings: &'a mut Listings,
+struct Walk<'a, 'w> {
+    listings: &'a mut Listings<'w>,
     found: Vec<PathBuf>,
     unreadable: BTreeMap<PathBuf, String>,
     /// Visited folders below a `**` (device, inode), with the number of parts that were left there.
@@ -259,12 +259,15 @@ struct Walk<'a> {
     links: BTreeSet<(usize, PathBuf)>,
 }
 
-impl Walk<'_> {
+impl Walk<'_, '_> {
     /// Adds the files below `folder` that match the parts.
     fn go(&mut self, mut folder: PathBuf, mut parts: &[Part]) {
         if let [Part::Literal(names), rest @ ..] = parts {
             folder.push(&**names);
             parts = rest;
+        }
+        if let ([], Some(parent)) = (parts, folder.parent()) {
+            self.listings.watch(parent);
         }
         match parts.split_first() {
             None if !folder.is_dir()
@@ -291,6 +294,7 @@ impl Walk<'_> {
 
     /// Does the same as [`Walk::go`] for parts that begin with `**`.
     fn go_below(&mut self, folder: &Path, parts: &[Part]) {
+        self.listings.watch(folder);
         let Some(metadata) = self.checked(folder, fs::metadata(folder)) else {
             return;
         };

@@ -135,7 +135,7 @@ proptest! {
         let mut pool = Vec::new();
         replace_targets(&mut pool, (0..6).map(target).collect());
         pool.extend((0..6).map(|number| SharedTarget::from(target(number))));
-        let (mut matches, mut before) = (Matches::new(file_value), None);
+        let (mut matches, mut before) = (Matches::new(file_value, std::sync::Arc::default()), None);
         for (list, toggled) in steps {
             if let Some(path) = toggled.map(|name| root.path().join(name)) {
                 fs::remove_file(&path).or_else(|_| fs::write(&path, "")).unwrap();
@@ -160,7 +160,7 @@ fn a_new_glob_leaves_the_others_and_their_values_alone() {
         let path = format!("{}/{glob}", root.path().display());
         SharedTarget::from(Target::from_pairs([("__path__", &*path)]))
     });
-    let mut matches = Matches::new(file_value);
+    let mut matches = Matches::new(file_value, std::sync::Arc::default());
     let mut search = |globs: &[&SharedTarget], scope| {
         let has_changed = matches.search(globs.iter().copied(), Duration::ZERO, scope);
         let files = matches.files().map(|(_, value)| match value {

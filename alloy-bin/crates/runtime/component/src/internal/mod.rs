@@ -16,6 +16,7 @@ mod pairs;
 mod series_path;
 mod target_list;
 
+pub use crate::files::folder_watches::{FolderHints, FolderWatches};
 pub use crate::files::globs::{file_target, file_value};
 pub use crate::files::matches::{Matches, Scope};
 pub use crate::files::notices::{note_no_instance, note_no_watch};

@@ -8,6 +8,7 @@
 //! | `lookups.rs` | the questions to all members before a key starts |
 //! | `messages.rs` | the bytes of these questions and their answers |
 //! | `choice.rs` | the choice among the states in the answers |
+//! | `former.rs` | the states that a component had under another name |
 //! | `unreadable.rs` | when other members are asked to read a log that fails here |
 
 use std::collections::BTreeMap;
@@ -22,20 +23,23 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use twox_hash::XxHash64;
 
+use super::readers::Readers;
 use crate::intents::{Lineage, StateRef};
 use crate::lock::lock;
 use crate::member::key_changes::KeyChanges;
 use crate::member::local::LocalMember;
-use crate::member::shard::{Shard, Turn};
+use crate::member::shard::{Answerer, Shard, Turn};
 use crate::member::shards::Shards;
 use alloy_formats::telemetry::Labels;
 use alloy_system::{finished, now_ns};
+use former::{FormerStates, IsBehind};
 use lookups::Target;
 use messages::Message;
 use saved_states::Record;
 use unreadable::Unreadable;
 
 mod choice;
+pub(crate) mod former;
 mod lookups;
 mod messages;
 mod saved_states;
@@ -63,6 +67,7 @@ pub struct LogShard {
 
 /// The connection to the task.
 struct Clustered {
+    member: Arc<LocalMember>,
     targets: Targets,
     /// The channel has at most two turns for each key, because the next one follows only after the key has stopped.
     turns: mpsc::UnboundedReceiver<Turn>,
@@ -78,6 +83,9 @@ struct Clustered {
 pub struct OwnPositions {
     records: Vec<Record>,
     replace_states: bool,
+    /// The states of removed components.
+    former: Vec<Record>,
+    is_behind: Option<IsBehind>,
 }
 
 /// An ownership period that has begun.
@@ -107,6 +115,19 @@ impl OwnPositions {
         self.replace_states = true;
     }
 
+    /// Lets files continue where components with other names have stopped: these removed ones, or those of members with
+    /// another configuration.
+    pub fn inherit<'a>(
+        &mut self,
+        removed: impl Iterator<Item = &'a mut FormerStates>,
+        is_behind: IsBehind,
+    ) {
+        self.former = removed
+            .flat_map(|one| std::mem::take(&mut one.records))
+            .collect();
+        self.is_behind = Some(is_behind);
+    }
+
     fn push(&mut self, lineage: Lineage, accepted_position: &[u8], accepted_ns: i64) {
         let batches = std::iter::empty();
         let state = StateRef {
@@ -131,7 +152,12 @@ impl OwnPositions {
 }
 
 impl LogShard {
-    pub(crate) fn new(member: &Arc<LocalMember>, shard: Shard, folder: &Path) -> LogShard {
+    pub(crate) fn new(
+        member: &Arc<LocalMember>,
+        shards: &Arc<Shards>,
+        shard: Shard,
+        folder: &Path,
+    ) -> LogShard {
         shard.set_folder(folder);
         let shard = Arc::new(shard);
         let clustered = shard.core.cluster.get().is_some().then(|| {
@@ -142,12 +168,14 @@ impl LogShard {
             let (own_sender, own) = oneshot::channel();
             let task = task::Task::new(
                 member.clone(),
+                shards.clone(),
                 shard.clone(),
                 targets.clone(),
                 sender,
                 folder,
             );
             Clustered {
+                member: member.clone(),
                 targets,
                 turns,
                 own: Some(own_sender),
@@ -182,6 +210,18 @@ impl LogShard {
             // The task waits for this message.
             let _ = task.send(own());
         }
+    }
+
+    /// Notes that this component reads files of a removed one, so that it decides about that one's undelivered records.
+    pub fn add_predecessor(&self, component: &str) {
+        self.shard.core.lock().predecessors.insert(component.into());
+    }
+
+    /// Returns the other members' readers, if the positions are shared. `answerer` gets their questions.
+    pub fn readers(&self, answerer: Box<Answerer>) -> Option<Readers> {
+        let (clustered, core) = (self.clustered.as_ref()?, &self.shard.core);
+        core.answerer.get_or_init(|| answerer);
+        Some(Readers::new(clustered.member.clone(), &core.component))
     }
 
     /// Sets all files of the component: their keys, paths and labels. A file keeps its position if its key changes.
@@ -321,18 +361,23 @@ pub(crate) fn deliver_lookup(
         // The other member asks again if the task has no room.
         let _ = task.try_send(message.clone());
     } else if !may_be_starting(member)
-        && let Some(Message::Questions { round, .. }) = Message::decode(&message.payload)
+        && let Some(Message::Questions {
+            round,
+            questions,
+            components,
+        }) = Message::decode(&message.payload)
     {
-        // This member has another configuration, without these logs.
-        member.send(
-            &message.from,
-            &message.channel,
-            Message::Answer {
-                round,
-                findings: Vec::new(),
-            }
-            .encode(),
-        );
+        // This member has another configuration. A component that only it has may be the same one under another name.
+        let is_leaving = member.leaving().leave_deadline().is_some();
+        let all = shards.of_logs();
+        let others = all.iter().map(Arc::as_ref).filter(|core| {
+            let is_only_here =
+                !components.is_empty() && !components.contains(&source_of(&core.component));
+            is_only_here && (is_leaving || !core.has_ended())
+        });
+        let findings = former::findings(&Vec::from_iter(others), &questions);
+        let answer = Message::Answer { round, findings }.encode();
+        member.send(&message.from, &message.channel, answer);
     }
 }
 

@@ -1,8 +1,10 @@
 //! The ownership periods of shared files. Components that read such files report their positions here, and
 //! the logs that receive the lines ask here whether they may still send them.
 
-use std::sync::Arc;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use alloy_cluster::Incoming;
@@ -111,7 +113,11 @@ impl Keeper {
 #[derive(Clone)]
 pub struct OwnerFence {
     shards: Arc<Shards>,
-    endpoint: usize,
+    /// The folder of the endpoint's WAL.
+    wal: PathBuf,
+    /// The ID of the endpoint's component.
+    writer: Arc<str>,
+    endpoint: OnceLock<usize>,
     since: Instant,
 }
 
@@ -126,30 +132,43 @@ impl std::fmt::Debug for OwnerFence {
 impl OwnerFence {
     pub(crate) fn new(shards: Arc<Shards>) -> Self {
         OwnerFence {
-            endpoint: shards.next_endpoint(),
+            wal: PathBuf::new(),
+            writer: Arc::default(),
+            endpoint: OnceLock::new(),
             shards,
             since: Instant::now(),
+        }
+    }
+
+    /// Sets the endpoint's component and the folder of its WAL. An endpoint that continues with this WAL after a reload then reports the
+    /// delivery of the records that this one has accepted.
+    pub fn of_wal(self, writer: &str, wal: &Path) -> Self {
+        let (writer, wal) = (writer.into(), wal.to_owned());
+        OwnerFence {
+            writer,
+            wal,
+            ..self
         }
     }
 
     /// Reports that a record is about to be written to the log.
     pub fn accepted(&self, lines: &Lines) {
         self.change(lines, |intents, _| {
-            intents.handle_accepted(self.endpoint, lines)
+            intents.handle_accepted(self.endpoint(), lines)
         });
     }
 
     /// Reports that an accepted record was not written to the log after all.
     pub fn withdrawn(&self, lines: &Lines) {
         self.change(lines, |intents, _| {
-            intents.handle_withdrawn(self.endpoint, lines)
+            intents.handle_withdrawn(self.endpoint(), lines)
         });
     }
 
     /// Reports that a record is finished: nothing more will be sent for it.
     pub fn delivered(&self, lines: &Lines) {
         self.change(lines, |intents, _| {
-            intents.handle_delivered(self.endpoint, lines)
+            intents.handle_delivered(self.endpoint(), lines)
         });
     }
 
@@ -199,7 +218,7 @@ impl OwnerFence {
         }
         let waiting = Waiting {
             lines,
-            first_at: waited.map(|_| self.endpoint),
+            first_at: waited.map(|_| self.endpoint()),
             waited,
             has_component_ended: core.is_gone.load(Ordering::Relaxed),
         };
@@ -213,12 +232,31 @@ impl OwnerFence {
         }
     }
 
+    /// Returns the endpoint's number: the inode of its WAL's folder, which stays when the folder is renamed.
+    fn endpoint(&self) -> usize {
+        let find = || match std::fs::metadata(&self.wal) {
+            Ok(folder) => folder.ino() as usize,
+            Err(_) => usize::MAX - self.shards.next_endpoint(),
+        };
+        *self.endpoint.get_or_init(find)
+    }
+
     fn core(&self, lines: &Lines) -> Option<Arc<Core>> {
-        self.shards.find_last(&lines.component)
+        let last = self.shards.find_last(&lines.component);
+        if last.as_ref().is_some_and(|core| !core.has_ended()) {
+            return last;
+        }
+        // A renamed component reads the undelivered lines again, as the next owner of a file does.
+        let successor = self
+            .shards
+            .find_successor(&lines.component, lines.key, &self.writer);
+        successor.or(last)
     }
 
     fn change(&self, lines: &Lines, change: impl FnOnce(&mut Intents, Instant)) {
         let Some(core) = self.core(lines) else { return };
+        // The first call looks at the disk, which must not happen under the lock.
+        self.endpoint();
         core.change_both(|handover, intents, now| {
             change(intents, now);
             put(handover, intents, now, lines.key);

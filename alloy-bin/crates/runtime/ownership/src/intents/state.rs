@@ -127,7 +127,16 @@ impl State {
             && !is_repeated
     }
 
-    fn has_period(&self, id: u64) -> bool {
+    /// Returns the position at which the next owner begins.
+    pub(crate) fn first_position(&self) -> &[u8] {
+        let first = self.batches.first().map(|(_, batch)| batch);
+        first
+            .or(self.accepted_position.as_ref())
+            .map_or(&[], |position| position)
+    }
+
+    /// Returns true if the period with this number has led to this state.
+    pub(crate) fn has_period(&self, id: u64) -> bool {
         self.periods.iter().any(|period| period.id == id)
     }
 }

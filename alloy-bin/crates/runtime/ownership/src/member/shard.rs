@@ -65,6 +65,9 @@ pub enum Origin {
 /// Returns the labels of a key, if the component still has it.
 pub type LabelsOf = dyn Fn(u64) -> Option<Vec<(String, String)>> + Send + Sync;
 
+/// Returns the answer to a question of another member's readers. It must not block.
+pub type Answerer = dyn Fn(&[u8]) -> Vec<u8> + Send + Sync;
+
 /// Scrapes the target with a key once, without passing its samples on.
 #[doc(hidden)]
 pub type Preview = dyn Fn(u64) -> BoxFuture<'static, Result<Previewed, String>> + Send + Sync;
@@ -98,6 +101,8 @@ pub(crate) struct Core {
     pub(crate) folder: OnceLock<PathBuf>,
     /// Set for shared logs: the task that answers lookups.
     pub(crate) lookups: OnceLock<mpsc::Sender<Incoming>>,
+    /// Set for shared files: answers the questions of other members' readers.
+    pub(crate) answerer: OnceLock<Box<Answerer>>,
     /// Notified when there is a task for the component.
     turn: Notify,
     /// Notified when something has changed that records wait for.
@@ -116,6 +121,8 @@ pub(crate) struct Inner {
     pub(crate) names: BTreeMap<u64, Arc<str>>,
     /// The components that the data of these keys can reach. `None` stands for all.
     pub(crate) receivers: Option<BTreeSet<Arc<str>>>,
+    /// The removed components whose files this one goes on reading.
+    pub(crate) predecessors: BTreeSet<Arc<str>>,
     turns: VecDeque<Turn>,
     outgoing: Vec<Outgoing>,
 }
@@ -132,6 +139,7 @@ impl Core {
             intents: Intents::default(),
             names: BTreeMap::new(),
             receivers: None,
+            predecessors: BTreeSet::new(),
             turns: VecDeque::new(),
             outgoing: Vec::new(),
         };
@@ -145,11 +153,17 @@ impl Core {
             cluster: OnceLock::new(),
             folder: OnceLock::new(),
             lookups: OnceLock::new(),
+            answerer: OnceLock::new(),
             turn: Notify::new(),
             changed: Notify::new(),
             work,
             is_gone: AtomicBool::new(false),
         }
+    }
+
+    /// Returns true if the component has dropped its shard.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.is_gone.load(Ordering::Relaxed)
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Inner> {

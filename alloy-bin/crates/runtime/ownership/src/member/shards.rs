@@ -88,6 +88,32 @@ impl Shards {
         lock(&self.last).get(component).cloned()
     }
 
+    /// Finds the component that goes on reading a key of a removed one, and sends its lines to the same `receiver`.
+    pub(crate) fn find_successor(
+        &self,
+        removed: &str,
+        key: u64,
+        receiver: &str,
+    ) -> Option<Arc<Core>> {
+        let mut shards = self.clustered();
+        shards.retain(|core| {
+            let inner = core.lock();
+            let reaches = |all: &BTreeSet<Arc<str>>| all.contains(receiver);
+            inner.predecessors.contains(removed) && inner.receivers.as_ref().is_some_and(reaches)
+        });
+        // A file has another key if its labels have changed, too.
+        shards
+            .into_iter()
+            .min_by_key(|core| !core.lock().names.contains_key(&key))
+    }
+
+    /// Returns the shards of the components that share logs, also of those that have ended.
+    pub(crate) fn of_logs(&self) -> Vec<Arc<Core>> {
+        let mut shards: Vec<_> = lock(&self.last).values().cloned().collect();
+        shards.retain(|core| core.lookups.get().is_some());
+        shards
+    }
+
     /// Returns the shards of the existing components, in the order of their names.
     pub(crate) fn all(&self) -> Vec<Arc<Core>> {
         existing(&self.by_component).values().cloned().collect()

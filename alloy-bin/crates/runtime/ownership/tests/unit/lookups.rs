@@ -344,6 +344,7 @@ fn a_message_that_is_cut_is_refused_or_has_fewer_entries() {
         Message::Questions {
             round: 9,
             questions,
+            components: vec![5, 6],
         },
     ] {
         let bytes = message.encode();
@@ -373,4 +374,47 @@ fn a_state_that_is_further_outlasts_several_states_of_a_later_term() {
     }
     world.start(0, 1, Some(&behind));
     check(world.run(100), &[(1, "further")]);
+}
+
+/// Returns the position at which key 1 starts with its `own` state, or `None` if it waits. The members that lack its
+/// component report the `former` states, each with true if they read the file.
+fn start_after(own: Option<&Bytes>, former: &[(bool, &Bytes)]) -> Option<Option<Bytes>> {
+    let mut world = World::new(0, &[&[(1, "job=a")]]);
+    world.nodes[0].lookups.is_behind = Some(|one, other| one < other);
+    world.start(0, 1, own);
+    let finding = |(is_read, state): &(bool, &Bytes)| Finding::Former {
+        is_read: *is_read,
+        record: Record {
+            key: 1,
+            version: Version::default(),
+            state: Bytes::clone(state),
+        },
+    };
+    let findings = former.iter().map(finding).collect();
+    let (state, _) = world.with(0, |lookups, member| lookups.conclude(1, findings, member))?;
+    Some(state.and_then(|state| Inherited::decode(&state).custody))
+}
+
+#[test]
+fn file_continues_where_its_component_has_stopped_under_another_name() {
+    let at = |position: &'static str| Some(Some(Bytes::from(position)));
+    let first = read(1, "job=a", None, 10, "1");
+    let later = read(1, "job=a", Some(&first), 20, "2");
+    let beside = read(1, "job=a", None, 5, "3");
+    assert_eq!(start_after(None, &[]), Some(None));
+    assert_eq!(
+        start_after(None, &[(false, &later), (false, &first)]),
+        at("2")
+    );
+    assert_eq!(start_after(Some(&first), &[(false, &later)]), at("2"));
+    assert_eq!(start_after(Some(&later), &[(false, &first)]), at("2"));
+    assert_eq!(start_after(None, &[(true, &first)]), None);
+    assert_eq!(start_after(Some(&first), &[(true, &later)]), None);
+    // A component that reads the file beside this one neither delays it nor makes it skip lines.
+    assert_eq!(start_after(Some(&first), &[(true, &beside)]), at("1"));
+    // Of two components, the one that is behind counts.
+    assert_eq!(
+        start_after(None, &[(false, &beside), (false, &later)]),
+        at("2")
+    );
 }

@@ -4,25 +4,65 @@ use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
 
-use super::{Base, Driver, finished};
+use super::{Base, Driver, Sharing, Turns, finished};
 use crate::Bookmark;
-use crate::predecessors::Predecessors;
+use crate::predecessors::{Predecessors, mark_replaced};
 use crate::tail::Slot;
+use alloy_ownership::internal::FormerStates;
 
 /// Returns the predecessors of the component, once they have stopped. Returns `None` after `stop`.
-pub(super) async fn predecessors(base: &Base, stop: &CancellationToken) -> Option<Predecessors> {
+pub(super) async fn predecessors(
+    base: &Base,
+    sharing: Sharing,
+    stop: &CancellationToken,
+) -> Option<Predecessors> {
     let folder = base.storage.clone();
-    if !finished(alloy_system::spawn_blocking(move || Predecessors::are_needed(&folder)).await) {
+    if !finished(
+        alloy_system::spawn_blocking(move || Predecessors::are_needed(&folder, sharing)).await,
+    ) {
         return Some(Predecessors::default());
     }
     let removed = base.component.wait_for_removed();
     stop.run_until_cancelled(removed).await?;
     let (component, boot) = (Arc::clone(&base.component), base.boot.clone());
-    let load = move || Predecessors::load(&component, boot.as_ref());
+    let load = move || match sharing {
+        Sharing::Alone => Predecessors::load(&component, boot.as_ref()),
+        Sharing::Clustered => Predecessors::load_shared(&component),
+    };
     Some(finished(alloy_system::spawn_blocking(load).await))
 }
 
 impl Driver {
+    /// Gives the shard the present targets, and the predecessors that have shared some of their files.
+    pub(super) fn tell_files(&mut self, turns: &impl Turns) {
+        let paths = self.targets.values().map(|target| &*target.path);
+        for (component, folder) in self.predecessors.take_shared(paths) {
+            tracing::info!(component_id = %self.base.id, from = component, "took over the positions of a removed component");
+            turns.add_predecessor(&component);
+            self.replaced_shared.push(folder);
+        }
+        turns.set_files(&self.targets);
+    }
+
+    /// Marks these predecessors, if the shard has saved their states as its own.
+    pub(super) fn mark_shared_predecessors(&mut self) {
+        if self.replaced_shared.is_empty() {
+            return;
+        }
+        let (folders, own) = (
+            std::mem::take(&mut self.replaced_shared),
+            self.base.storage.clone(),
+        );
+        let components = self.base.component.all().clone();
+        alloy_system::spawn_blocking(move || {
+            if FormerStates::file(&own).exists() {
+                folders
+                    .iter()
+                    .for_each(|folder| mark_replaced(&components, folder));
+            }
+        });
+    }
+
     /// Gives new targets the positions that predecessors have in their files, unless their own ones are newer.
     pub(super) fn inherit_positions(&mut self, keys: &[u64]) {
         if self.predecessors.is_empty() || self.are_bookmarks_lost {

@@ -14,7 +14,7 @@ use crate::{Bookmarks, Source, alloy_file};
 use alloy_component::SharedTarget;
 use alloy_component::Target;
 use alloy_component::files::text_to_path;
-use alloy_component::internal::{Derived, Matches, Scope, file_target};
+use alloy_component::internal::{Derived, FolderHints, Matches, Scope, file_target};
 use alloy_formats::telemetry::Labels;
 
 /// A file, and its path as text. The text is shared by everything that keeps it for each file.
@@ -62,6 +62,11 @@ struct Streams {
 }
 
 impl Known {
+    /// Returns the hints about new files, if the targets are globs.
+    pub(super) fn hints(&self) -> Option<FolderHints> {
+        self.of_files.as_ref().map(Matches::hints)
+    }
+
     /// Returns the files by key, or `None` if the globs match the same files as before. `old` is the last result. A
     /// target without a path is reported and left out.
     pub(super) async fn sources(
@@ -105,7 +110,8 @@ async fn search<'a>(
     ignore_older_than: Duration,
     scope: Scope,
 ) -> Option<&'a Files> {
-    let new = || Matches::new(|glob, path| (file_target(glob, path).key(), glob.clone()));
+    let make = |glob: &SharedTarget, path: &Arc<str>| (file_target(glob, path).key(), glob.clone());
+    let new = || Matches::new(make, Arc::clone(&base.watches));
     let mut matches = kept.take().unwrap_or_else(new);
     let arguments = Arc::clone(arguments);
     let search = move || {
@@ -151,11 +157,16 @@ impl Named {
 
 /// Waits until it is time to look for the files of the globs again. Never returns if there are no
 /// globs.
-pub(super) async fn look_again(arguments: &Arguments, looked_at: Instant) {
-    match arguments.file_match {
-        Some(file_match) => tokio::time::sleep_until(looked_at + file_match.sync_period).await,
-        None => std::future::pending().await,
-    }
+pub(super) async fn look_again(
+    arguments: &Arguments,
+    looked_at: Instant,
+    hints: Option<FolderHints>,
+) {
+    let (Some(file_match), Some(hints)) = (arguments.file_match, hints) else {
+        return std::future::pending().await;
+    };
+    // The search is due in both cases.
+    let _ = tokio::time::timeout_at(looked_at + file_match.sync_period, hints.next()).await;
 }
 
 /// Loads the positions of another program, if this component runs for the first time. Alloy's file in the

@@ -17,7 +17,7 @@ use crate::pool::LAST_READ_BYTES_MAX;
 use crate::{Encoding, Limits};
 use alloy_component::Target;
 use alloy_component::{ConsumeError, Consumer, Removal};
-use alloy_ownership::BegunPeriod;
+use alloy_ownership::{BegunPeriod, Keeper};
 use alloy_system::{Account, Flow};
 use table::Table;
 
@@ -327,6 +327,7 @@ fn base(folder: &TempDir, node: &str) -> Base {
         Arc::default(),
     );
     Base {
+        watches: Arc::default(),
         component: Arc::new(Component::new(
             "test",
             &storage,

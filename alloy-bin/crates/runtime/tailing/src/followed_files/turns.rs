@@ -7,13 +7,21 @@ use std::future::Future;
 use bytes::Bytes;
 
 use super::targets::Named;
+use crate::predecessors::{Predecessors, is_behind};
 use crate::tail::Slot;
 use crate::{Bookmarks, Position};
+use alloy_ownership::internal::{Answerer, Readers};
 use alloy_ownership::{BegunPeriod, Keeper, LogShard, OwnPositions, Turn};
 
 /// The functions of a [`LogShard`] that the component needs.
 pub(super) trait Turns: Send + Sync {
-    fn restore(&mut self, bookmarks: &Bookmarks);
+    fn restore(&mut self, bookmarks: &Bookmarks, predecessors: &mut Predecessors);
+    /// Notes a removed component whose shared files this one reads.
+    fn add_predecessor(&self, _component: &str) {}
+    /// Returns the readers of the other members, if the positions belong to a cluster.
+    fn readers(&self, _answerer: Box<Answerer>) -> Option<Readers> {
+        None
+    }
     fn set_files(&self, files: &BTreeMap<u64, Named>);
     fn next(&mut self) -> impl Future<Output = Turn> + Send;
     /// Returns a keeper if the positions belong to a cluster.
@@ -28,8 +36,20 @@ pub(super) trait Turns: Send + Sync {
 }
 
 impl Turns for LogShard {
-    fn restore(&mut self, bookmarks: &Bookmarks) {
-        LogShard::restore(self, || own_positions(bookmarks));
+    fn restore(&mut self, bookmarks: &Bookmarks, predecessors: &mut Predecessors) {
+        LogShard::restore(self, || {
+            let mut own = own_positions(bookmarks);
+            own.inherit(predecessors.shared_states(), is_encoded_behind);
+            own
+        });
+    }
+
+    fn add_predecessor(&self, component: &str) {
+        LogShard::add_predecessor(self, component);
+    }
+
+    fn readers(&self, answerer: Box<Answerer>) -> Option<Readers> {
+        LogShard::readers(self, answerer)
     }
 
     fn set_files(&self, files: &BTreeMap<u64, Named>) {
@@ -78,6 +98,11 @@ impl Turns for LogShard {
     fn close(self) -> impl Future<Output = ()> + Send {
         LogShard::close(self)
     }
+}
+
+fn is_encoded_behind(one: &[u8], other: &[u8]) -> bool {
+    let both = Position::decode(one).zip(Position::decode(other));
+    both.is_some_and(|(one, other)| is_behind(&one, &other))
 }
 
 /// Returns the bookmarks as positions for the cluster.

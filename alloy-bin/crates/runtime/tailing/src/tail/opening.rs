@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use tokio::time::Instant;
 
+use super::elsewhere::Elsewhere;
 use super::pending::EmptyFiles;
 use super::{Begin, Open, ROTATION_GRACE, Reading, State, Tail};
 use crate::content::Opened;
@@ -20,6 +21,9 @@ use alloy_component::files::text_to_path;
 impl Tail {
     pub(super) fn open_next(&mut self) -> io::Result<()> {
         if self.pending.waiting.is_empty() {
+            if self.waits_for_member() {
+                return Ok(());
+            }
             match self.state.begin() {
                 Begin::At(position) => self.queue_files_from(position)?,
                 begin => {
@@ -30,8 +34,16 @@ impl Tail {
         }
         // Files that another tail reads are skipped: that tail soon continues with its own next
         // file.
-        while let Some((opened, begin)) = self.pending.waiting.pop_front() {
-            if let Some(open) = self.start(opened, begin)? {
+        while let Some((mut opened, begin)) = self.pending.waiting.pop_front() {
+            let left_at = match self.look_elsewhere(&mut opened, begin)? {
+                Elsewhere::Free(left_at) => left_at,
+                Elsewhere::Held => continue,
+                Elsewhere::Unknown => {
+                    self.pending.waiting.push_front((opened, begin));
+                    break;
+                }
+            };
+            if let Some(open) = self.start(opened, begin, left_at)? {
                 self.state = State::Open(open);
                 if self.pending.truncated.is_some() {
                     self.pending.truncated = None;
@@ -253,7 +265,7 @@ impl Tail {
     }
 
     /// Returns the position at which reading begins, if no other tail has read the file.
-    fn first_position(&self, opened: &mut Opened, begin: Begin) -> io::Result<Position> {
+    pub(super) fn first_position(&self, opened: &mut Opened, begin: Begin) -> io::Result<Position> {
         let identity = opened.seen.identity;
         let renamed = self.position_before_renaming(opened)?;
         let is_new = || {
@@ -294,13 +306,9 @@ impl Tail {
             return Ok(None);
         };
         let position = former.position;
-        // A later file may have got the inode, and may begin with the same line.
-        let is_same = match opened.content.created() {
-            Some(created) => position.read_at().is_some_and(|read_at| created <= read_at),
-            None => position.fingerprint.bytes >= FINGERPRINT_ALONE_BYTES,
-        };
-        let is_renamed =
-            is_same && !leads_to(&text_to_path(&former.path), inode) && opened.holds(&position)?;
+        let is_renamed = is_file_of(opened, &position)
+            && !leads_to(&text_to_path(&former.path), inode)
+            && opened.holds(&position)?;
         Ok(is_renamed.then_some(position))
     }
 
@@ -313,7 +321,13 @@ impl Tail {
     }
 
     /// Opens a file for reading. Returns `None` if another tail reads it, or if it no longer has the position.
-    fn start(&mut self, mut opened: Opened, begin: Begin) -> io::Result<Option<Box<Open>>> {
+    /// `left_at` is the position up to which another member has read it.
+    fn start(
+        &mut self,
+        mut opened: Opened,
+        begin: Begin,
+        left_at: Option<Position>,
+    ) -> io::Result<Option<Box<Open>>> {
         if *opened.path == *self.claims.path {
             let chain = rotated::chain(&opened.path);
             self.led_to = chain
@@ -329,6 +343,9 @@ impl Tail {
             head,
             ..
         } = &opened;
+        if *opened.path != *self.claims.path && self.claims.is_taken(&own, head) {
+            return Ok(None);
+        }
         let (birth, known_birth) = (content.birth(), self.claims.birth(seen.identity.inode));
         let is_further = |other: &Position| {
             other.offset > own.offset
@@ -350,11 +367,16 @@ impl Tail {
             Claim::Granted if own.offset == 0 || is_other => self.position_of_returned(&opened),
             Claim::Granted => None,
         };
-        let mut position = read_to.filter(is_further).map_or(own, |other| Position {
-            identity: seen.identity,
-            last_ns: own.last_ns.max(other.last_ns),
-            ..other
-        });
+        let read_to = read_to.filter(is_further).into_iter().chain(left_at);
+        let mut position = read_to
+            .max_by_key(|other| other.offset)
+            .map_or(own, |other| Position {
+                identity: seen.identity,
+                last_ns: own.last_ns.max(other.last_ns),
+                ..other
+            });
+        // The next owner of the path may not find out how far the file was read under its earlier name.
+        self.is_reported &= !self.claims.is_shared() || position.offset == own.offset;
         self.claims.note_birth(seen.identity.inode, birth);
         let previous = self.state.begin();
         if let Begin::At(last) = previous {
@@ -397,6 +419,14 @@ impl Open {
             head: opened.head,
             compared: Some(opened.seen),
         })
+    }
+}
+
+/// Returns false if the file may be a later one that has got the inode of the position, and begins with the same line.
+pub(super) fn is_file_of(opened: &Opened, position: &Position) -> bool {
+    match opened.content.created() {
+        Some(created) => position.read_at().is_some_and(|read_at| created <= read_at),
+        None => position.fingerprint.bytes >= FINGERPRINT_ALONE_BYTES,
     }
 }
 

@@ -6,6 +6,7 @@ use std::ops::{Deref, DerefMut};
 use std::path::PathBuf;
 
 use super::Begin;
+use super::elsewhere::Inquiry;
 use super::lingering::{Lingerer, Lingering};
 use super::seam::Continuation;
 use crate::Position;
@@ -30,6 +31,8 @@ pub(super) struct Parts {
     pub(super) repeats: VecDeque<Position>,
     /// The position at which the open file was seen truncated, until the next file is open.
     pub(super) truncated: Option<Position>,
+    /// The question to the other members about the file at the path.
+    pub(super) inquiry: Option<Box<Inquiry>>,
     /// True once the log reports that NUL bytes are left out.
     pub(super) are_nuls_said: bool,
     /// This is raised while the bytes of the file give no lines.
@@ -59,6 +62,7 @@ static NONE: Parts = Parts {
     lingerer: None,
     repeats: VecDeque::new(),
     truncated: None,
+    inquiry: None,
     are_nuls_said: false,
     not_text: None,
 };
@@ -78,12 +82,14 @@ impl Pending {
             lingerer,
             repeats,
             truncated,
+            inquiry,
             are_nuls_said,
             not_text,
         } = &**self;
         let has_work =
             !waiting.is_empty() || !repeats.is_empty() || continuation.is_some() || empty.is_some();
         let lingers = lingering.is_some() || lingerer.is_some();
+        let has_work = has_work || inquiry.is_some();
         if !has_work && !lingers && !are_nuls_said && not_text.is_none() && truncated.is_none() {
             self.0 = None;
         }

@@ -143,6 +143,10 @@ impl World {
                             .map(|line| String::from_utf8(line.to_vec()).unwrap()),
                     );
                 }
+                // No other member knows the file.
+                Ok(Step::Idle) if self.tail().question().is_some() => {
+                    self.tail().handle_answers(&[]);
+                }
                 Ok(Step::Idle) => return lines,
                 Err(error) if error.kind() == io::ErrorKind::NotFound => return lines,
                 Err(error) => panic!("{error}"),

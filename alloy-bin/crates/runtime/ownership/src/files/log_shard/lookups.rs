@@ -2,7 +2,7 @@
 //!
 //! The key of a file is a hash of its labels, so a change of labels gives it another key, on one member after the
 //! other. The handover keeps two members from reading one key. A lookup keeps them from reading one file under its old
-//! and its new key, and finds the state of the old one.
+//! and its new key, and finds the state of the old one. It does the same for a new name of the component (`former.rs`).
 //!
 //! A member asks about its keys in rounds. It answers "ask again" while it asks about the same source itself, so of two
 //! members that ask at the same time, at least one tries again, after a random pause.
@@ -15,7 +15,8 @@ use bytes::Bytes;
 use twox_hash::XxHash64;
 
 use super::choice::choose;
-use super::messages::{Finding, Message, Question};
+use super::former::{self, IsBehind};
+use super::messages::{ANSWER_BYTES_MAX, Finding, Message, Question};
 use super::saved_states::{Record, SavedStates};
 use crate::intents::{Progress, State};
 use crate::member::shard::{Origin, Turn};
@@ -25,8 +26,6 @@ use alloy_formats::telemetry::Labels;
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 /// The most keys in one round.
 const ROUND_KEYS_MAX: usize = 1024;
-/// The most bytes of states in one answer. Further keys are asked about again.
-const ANSWER_BYTES_MAX: usize = 1 << 20;
 /// The longest wait for a member that does not answer, as for a claim.
 const ROUND_PATIENCE: Duration = Duration::from_secs(5);
 /// The interval at which a question without an answer is repeated.
@@ -65,6 +64,10 @@ pub(super) struct Lookups {
     started: BTreeSet<(u64, u64)>,
     outgoing: VecDeque<(NodeName, Bytes)>,
     turns: VecDeque<Turn>,
+    /// The hashes of this member's components that share logs.
+    pub(super) components: Vec<u64>,
+    /// The order of positions. Without it, the states of other components do not count.
+    pub(super) is_behind: Option<IsBehind>,
 }
 
 #[derive(Debug)]
@@ -72,6 +75,8 @@ struct Waiting {
     source: u64,
     state: Option<Bytes>,
     origin: Origin,
+    /// The last states of other components. Their members may be gone by the next round.
+    former: Vec<Record>,
     attempts: u32,
     due: Instant,
 }
@@ -97,6 +102,8 @@ impl Lookups {
             started: BTreeSet::new(),
             outgoing: VecDeque::new(),
             turns: VecDeque::new(),
+            components: Vec::new(),
+            is_behind: None,
         }
     }
 
@@ -116,6 +123,7 @@ impl Lookups {
                 source,
                 state,
                 origin,
+                former: Vec::new(),
                 attempts: 0,
                 due: now,
             },
@@ -140,7 +148,9 @@ impl Lookups {
     /// Handles a question or an answer of another member.
     pub(super) fn handle_message(&mut self, member: &Member<'_>, from: &NodeName, message: &[u8]) {
         match Message::decode(message) {
-            Some(Message::Questions { round, questions }) => {
+            Some(Message::Questions {
+                round, questions, ..
+            }) => {
                 let findings = self.answer(member, &questions);
                 self.outgoing
                     .push_back((from.clone(), Message::Answer { round, findings }.encode()));
@@ -265,6 +275,7 @@ impl Lookups {
             message: Message::Questions {
                 round: self.rounds,
                 questions,
+                components: self.components.clone(),
             }
             .encode(),
             unanswered: others.to_vec(),
@@ -287,35 +298,60 @@ impl Lookups {
             return;
         };
         for (source, key) in keys {
-            let mut records = Vec::new();
-            let mut has_to_wait = false;
-            for finding in findings.remove(&key).unwrap_or_default() {
-                match finding {
-                    Finding::AskAgain => has_to_wait = true,
-                    // Two targets of one file are read side by side.
-                    Finding::IsRead(other) => has_to_wait |= !member.targets.contains_key(&other),
-                    Finding::State(record) => records.push(record),
-                }
-            }
-            if has_to_wait {
+            let findings = findings.remove(&key).unwrap_or_default();
+            let Some((state, origin)) = self.conclude(key, findings, member) else {
                 self.postpone(now, key);
-            } else if let Some(Waiting { state, origin, .. }) = self.waiting.remove(&key) {
-                let found = records.len();
-                let (state, origin) = match choose(key, state.as_ref(), records, member.targets) {
-                    Some(better) => (Some(better), Origin::Replica),
-                    None => (state, origin),
-                };
-                tracing::debug!(
-                    key,
-                    found,
-                    ?origin,
-                    ?unanswered,
-                    "the lookup of a log's position has ended"
-                );
-                self.started.insert((source, key));
-                self.turns.push_back(Turn::Start { key, state, origin });
+                continue;
+            };
+            tracing::debug!(
+                key,
+                ?origin,
+                ?unanswered,
+                "the lookup of a log's position has ended"
+            );
+            self.waiting.remove(&key);
+            self.started.insert((source, key));
+            self.turns.push_back(Turn::Start { key, state, origin });
+        }
+    }
+
+    /// Returns the state with which a key starts, or `None` if it has to wait.
+    fn conclude(
+        &mut self,
+        key: u64,
+        findings: Vec<Finding>,
+        member: &Member<'_>,
+    ) -> Option<(Option<Bytes>, Origin)> {
+        let waiting = self.waiting.get_mut(&key)?;
+        let (mut records, mut former) = (Vec::new(), Vec::new());
+        for finding in findings {
+            match finding {
+                Finding::AskAgain => return None,
+                // Two targets of one file are read side by side.
+                Finding::IsRead(other) if member.targets.contains_key(&other) => {}
+                Finding::IsRead(_) => return None,
+                Finding::State(record) => records.push(record),
+                Finding::Former { is_read, record } => former.push((is_read, record)),
             }
         }
+        let mut better = choose(key, waiting.state.as_ref(), records, member.targets);
+        if let Some(is_behind) = self.is_behind {
+            let own = better.as_ref().or(waiting.state.as_ref());
+            let is_read = former
+                .iter()
+                .any(|(is_read, record)| *is_read && former::concerns(record, own));
+            let found = former.into_iter().map(|(_, record)| record);
+            waiting.former = former::merge(waiting.former.drain(..).chain(found), is_behind);
+            if is_read {
+                return None;
+            }
+            let former = std::mem::take(&mut waiting.former);
+            better = former::better_than((key, own), former, member.targets, is_behind).or(better);
+        }
+        Some(match better {
+            Some(better) => (Some(better), Origin::Replica),
+            None => (waiting.state.take(), waiting.origin),
+        })
     }
 
     /// Returns what this member knows about the sources.

@@ -13,11 +13,13 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio_util::sync::CancellationToken;
 
+use super::former;
 use super::lookups::{Lookups, Member};
 use super::saved_states::{Record, SavedStates};
-use super::{LOOKUPS, OwnPositions, Targets, lock};
+use super::{LOOKUPS, OwnPositions, Targets, lock, source_of};
 use crate::member::local::LocalMember;
 use crate::member::shard::{Shard, Turn};
+use crate::member::shards::Shards;
 use crate::rollout::announcement::is_held_back;
 use alloy_cluster::timeouts::{DISK_TIMEOUT, SAVE_INTERVAL};
 use alloy_system::internal::storage_watch::checked_in;
@@ -39,6 +41,7 @@ type Written = (StateFile, Vec<Record>, io::Result<()>);
 
 pub(super) struct Task {
     local: Arc<LocalMember>,
+    shards: Arc<Shards>,
     shard: Arc<Shard>,
     targets: Targets,
     turns: mpsc::UnboundedSender<Turn>,
@@ -59,6 +62,7 @@ pub(super) struct Task {
 impl Task {
     pub(super) fn new(
         local: Arc<LocalMember>,
+        shards: Arc<Shards>,
         shard: Arc<Shard>,
         targets: Targets,
         turns: mpsc::UnboundedSender<Turn>,
@@ -71,6 +75,7 @@ impl Task {
         Task {
             lookups: Lookups::new(RandomState::new().hash_one(local.name().to_string())),
             local,
+            shards,
             shard,
             targets,
             turns,
@@ -163,8 +168,13 @@ impl Task {
             loaded
         };
         let now = Instant::now();
+        self.lookups.is_behind = own.is_behind;
+        let former = own
+            .is_behind
+            .map(|is_behind| former::merge(own.former, is_behind));
         records
             .into_iter()
+            .chain(former.into_iter().flatten())
             .for_each(|record| self.saved.put(now, record));
         self.shard
             .restore(self.saved.all().iter().map(Record::to_saved).collect());
@@ -183,6 +193,14 @@ impl Task {
             other.phase == Phase::Joining || view.understands(&other.node.name, SINCE_VERSION)
         });
         let others: Vec<NodeName> = others.map(|other| other.node.name.clone()).collect();
+        if self.lookups.poll_deadline().is_some() {
+            let living = self
+                .shards
+                .of_logs()
+                .into_iter()
+                .filter(|core| !core.has_ended());
+            self.lookups.components = living.map(|core| source_of(&core.component)).collect();
+        }
         let is_paused = keeper.waits_for_contact();
         self.with_member(|lookups, member| match is_paused {
             true => lookups.pause(now),

@@ -36,7 +36,7 @@ impl Table {
 }
 
 impl Turns for Table {
-    fn restore(&mut self, _bookmarks: &Bookmarks) {}
+    fn restore(&mut self, _bookmarks: &Bookmarks, _predecessors: &mut Predecessors) {}
 
     fn set_files(&self, files: &BTreeMap<u64, Named>) {
         let new: BTreeSet<u64> = files.keys().copied().collect();
