@@ -1,14 +1,17 @@
 #!/usr/bin/env python3
 """Asks a real Prometheus whether `sum(increase())` is what was sent, for each source of counters in each deployment.
+Two more rows count the lines of files, and pushed ones.
 
 All deployments run side by side, and write to one Prometheus with an out-of-order window and to one without. Only intervals
-and buckets differ from the defaults. Pushes go to the agents in turn. The table is printed at rest, after a rolling restart, and after
-an outage of the stores. `increase()` extrapolates, so the table has its result without that part.
+and buckets differ from the defaults. Pushes go to the agents in turn. The table is printed at rest, and after each event: a rolling
+restart, an outage of the stores, a rolling restart during an outage, and a reload during an outage that renames the components.
+`increase()` extrapolates, so the table has its result without that part.
 """
 
 import itertools
 import json
 import random
+import re
 import struct
 import threading
 import time
@@ -16,7 +19,20 @@ import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from operator import methodcaller
 
-from lib import Agent, Prometheus, cluster, fail, main, members_agree, otlp, say, start, wait_until
+from lib import (
+    FOLDER,
+    Agent,
+    Prometheus,
+    cluster,
+    fail,
+    main,
+    members_agree,
+    otlp,
+    say,
+    start,
+    wait_until,
+)
+from lib.received import Received
 from lib.servers import Quiet, serve
 
 PAGES_PORT, HANDOVER_PORT = 8080, 7000
@@ -41,6 +57,8 @@ SOURCES = {
 }
 # A counter hides a lost sample, so the samples of another metric are counted.
 SAMPLES = "remote write, samples"
+# Each round adds WIDTH lines to these. They have one store.
+FILES, PUSHED_LINES, LOKI = "files", "pushed lines", "Loki"
 # The cells that no design can get right, by source, deployment and store.
 IMPOSSIBLE = {
     **{
@@ -52,6 +70,16 @@ IMPOSSIBLE = {
         for store in STORES
     },
     (SAMPLES, "two agents", "no window"): "neither can wait for the older samples of the other",
+    (FILES, "Deployment", LOKI): "a new pod has neither a volume nor shared positions",
+}
+
+RENAMING = "new names in an outage"
+# The rows that are known to be wrong after the last event. They are printed, and fail nothing.
+KNOWN_FAULTS = {
+    (
+        RENAMING,
+        "service graphs",
+    ): "a span that waits in the old component does not meet its partner in the new one",
 }
 
 
@@ -61,11 +89,21 @@ class Deployment:
     def __init__(self, name, agents):
         self.name, self.first, self.agents = name, agents, []
         self.rounds, self.turns, self.last_ns = 0, itertools.count(), time.time_ns()
+        has_files = (FILES, name, LOKI) not in IMPOSSIBLE
+        self.files = [
+            FOLDER / f"{slug_of(name)}-{number}.txt" for number in range(WIDTH) if has_files
+        ]
+        for file in self.files:
+            file.touch()
         for agent in agents:
             self.configure(agent)
 
     def configure(self, agent):
-        agent.config = configuration(self.name, agent)
+        # Without a cluster, each agent has files of its own.
+        shares = "--cluster.enabled" in agent.flags
+        own = self.first.index(agent) if agent in self.first else 0
+        files = self.files if shares else self.files[own :: len(self.first)]
+        agent.config = configuration(self.name, agent, files)
 
     def begin(self):
         start(*self.first)
@@ -83,6 +121,35 @@ class Deployment:
             start(agent)
             self.settle()
             time.sleep(3)
+
+    def rename(self):
+        """Gives the components another label. A reload refuses that for those that listen, because their ports are in use."""
+        for agent in self.agents:
+            agent.write(
+                re.sub(
+                    r"\b(all|store|scraped|summed)(?=\" \{|\.input|\.receiver)",
+                    r"\1_renamed",
+                    agent.config,
+                )
+            )
+            agent.get("/-/reload")
+        wait_until(
+            f"{self.name} runs the new names",
+            lambda: all("store_renamed" in agent.get("/metrics") for agent in self.agents),
+        )
+        time.sleep(REST_S)
+
+    def line(self, source, round_number, number):
+        return f"{self.name}, {source}: line {number} of round {round_number}"
+
+    def send_lines(self):
+        for number, path in enumerate(self.files):
+            with path.open("a") as file:
+                file.write(self.line(FILES, self.rounds, number) + "\n")
+        now = str(time.time_ns())
+        values = [[now, self.line(PUSHED_LINES, self.rounds, number)] for number in range(WIDTH)]
+        body = {"streams": [{"stream": {"job": self.name}, "values": values}]}
+        self.push(3000, "/loki/api/v1/push", json.dumps(body).encode())
 
     def push(self, offset, path, body, content_type="application/json"):
         """Sends a request to the next agent that takes it."""
@@ -118,8 +185,10 @@ class Deployment:
         self.last_ns = now_ns
 
     def send_round(self):
-        """Adds WIDTH to every source. Its five requests let each kind reach each agent in turn."""
+        """Adds WIDTH to every source. Its requests and one more turn let each kind reach each agent."""
         self.rounds += 1
+        self.send_lines()
+        next(self.turns)
         self.push_counters(delta=1)
         traces = [random.randbytes(16).hex() for _ in range(WIDTH)]
         for service, span in (
@@ -139,11 +208,12 @@ class Pods(Deployment):
 
     def __init__(self, name):
         super().__init__(name, [pod(0), pod(1)])
+        self.numbers = itertools.count(2)
 
     def restart(self):
-        # The first pod goes last, because the others find each other at its address.
-        for number, old in enumerate(reversed(self.first), 2):
-            new = pod(number)
+        # The first pod goes last, because the others find each other at its address. The next rollout begins there.
+        for old in reversed(self.agents):
+            new = pod(next(self.numbers))
             self.configure(new)
             start(new)
             members_agree([*self.agents, new])
@@ -159,7 +229,7 @@ def pod(number):
         "",
         "--storage.ephemeral",
         f"--cluster.handover-address=127.0.0.1:{HANDOVER_PORT}",
-        f"--cluster.listen-addr=127.0.0.1:{HANDOVER_PORT + number}",
+        f"--cluster.listen-addr=127.0.0.1:{HANDOVER_PORT + number % 4}",
         f"--cluster.node-name=pod-{number}",
     )
 
@@ -168,16 +238,17 @@ def slug_of(name):
     return name.replace(" ", "-")
 
 
-def configuration(deployment, agent):
+def configuration(deployment, agent, files):
+    shares = "clustering { enabled = true }" * ("--cluster.enabled" in agent.flags)
+
     def scrape(name, count, interval, more=""):
         path = f"/{slug_of(deployment)}/{name}"
         targets = ", ".join(
             f'{{__address__ = "127.0.0.1:{PAGES_PORT}", __metrics_path__ = "{path}", pod = "{number}"}}'
             for number in range(count)
         )
-        shares = "clustering { enabled = true }" * ("--cluster.enabled" in agent.flags)
         return f"""prometheus.scrape "{name}" {{
-  targets = [{targets}]; {to_store}; scrape_interval = "{interval}"; scrape_timeout = "{interval}"; {shares}; {more}
+  targets = [{targets}]; {to_store}; job_name = "{name}"; scrape_interval = "{interval}"; scrape_timeout = "{interval}"; {shares}; {more}
 }}"""
 
     rule = 'aggregate { match = "summed_total"; without = ["instance", "pod"] }'
@@ -188,11 +259,16 @@ def configuration(deployment, agent):
         f'endpoint {{ url = "http://127.0.0.1:{store.port}/api/v1/write" }}'
         for store in STORES.values()
     )
+    paths = ", ".join(f'{{__path__ = "{file}"}}' for file in files)
+    to_loki = "forward_to = [loki.write.store.receiver]"
     return f"""
+loki.source.file "all" {{ targets = [{paths}]; {to_loki}; {shares} }}
+loki.source.api "port" {{ http {{ listen_address = "127.0.0.1"; listen_port = {agent.port + 3000} }}; {to_loki} }}
+loki.write "store" {{ endpoint {{ url = "http://127.0.0.1:9000/" }} }}
 {scrape("scraped", 1, "5s")}
 {"" if ("sums", deployment, "window") in IMPOSSIBLE else scrape("summed", WIDTH, "2s", rule)}
-prometheus.receive_http "all" {{ http {{ listen_address = "127.0.0.1"; listen_port = {agent.port + 2000} }}; {to_store} }}
-otelcol.receiver.otlp "all" {{
+prometheus.receive_http "port" {{ http {{ listen_address = "127.0.0.1"; listen_port = {agent.port + 2000} }}; {to_store} }}
+otelcol.receiver.otlp "port" {{
   http {{ endpoint = "127.0.0.1:{agent.port + 1000}" }}
   output {{ {to_exporter}; traces = [otelcol.connector.spanmetrics.all.input, otelcol.connector.servicegraph.all.input] }}
 }}
@@ -242,16 +318,23 @@ def measure(store, source, deployment):
     return exact, "" if exact - 0.01 <= queried <= most else f", and {queried:.1f} by the query"
 
 
-def wrong_cells(cells, deployments):
+def count_lines(texts, source, deployment):
+    """Returns the number of stored lines, and an empty text if each one that was sent is among them."""
+    numbers = itertools.product(range(1, deployment.rounds + 1), range(WIDTH))
+    counts = [texts[deployment.line(source, *pair)] for pair in numbers]
+    return sum(counts), f", and {counts.count(0)} are missing" if 0 in counts else ""
+
+
+def wrong_cells(event, cells, deployments):
     sent = {one.name: WIDTH * one.rounds for one in deployments}
     return [
         f"{', '.join(cell)}: {increase:.0f} of {sent[cell[1]]}{difference}"
         for cell, (increase, difference) in cells.items()
-        if increase != sent[cell[1]] or difference
+        if (increase != sent[cell[1]] or difference) and (event, cell[0]) not in KNOWN_FAULTS
     ]
 
 
-def check(event, deployments):
+def check(event, deployments, received):
     """Waits until the stores have everything, prints the table, and returns its wrong cells."""
     deadline, rows = time.monotonic() + CATCH_UP_S, [*SOURCES, SAMPLES]
     while True:
@@ -264,28 +347,44 @@ def check(event, deployments):
             for source, one, (kind, store) in itertools.product(rows, deployments, STORES.items())
             if (source, one.name, kind) not in IMPOSSIBLE
         }
-        if not (wrong := wrong_cells(cells, deployments)) or time.monotonic() > deadline:
+        texts = received.texts()
+        cells |= {
+            (source, one.name, LOKI): count_lines(texts, source, one)
+            for source, one in itertools.product([FILES, PUSHED_LINES], deployments)
+            if (source, one.name, LOKI) not in IMPOSSIBLE
+        }
+        if not (wrong := wrong_cells(event, cells, deployments)) or time.monotonic() > deadline:
             break
 
     def shown(source, deployment):
-        found = (cells.get((source, deployment, kind)) for kind in STORES)
+        kinds = STORES if source in rows else [LOKI]
+        found = (cells.get((source, deployment, kind)) for kind in kinds)
         return " / ".join(f"{cell[0]:.0f}" if cell else "*" for cell in found)
 
     say(f"{event}: the increases since the start ({' / '.join(STORES)})")
     for title, texts in [
         ("", [one.name for one in deployments]),
         ("sent", [WIDTH * one.rounds for one in deployments]),
-        *((source, [shown(source, one.name) for one in deployments]) for source in rows),
+        *(
+            (source, [shown(source, one.name) for one in deployments])
+            for source in [*rows, FILES, PUSHED_LINES]
+        ),
     ]:
         print(f"{title:22}" + "".join(f"{text:>14}" for text in texts))
     return [f"{event}: {cell}" for cell in wrong]
 
 
-def outage():
+def outage(received, event=None):
+    """Stops the stores for OUTAGE_S, or until the end of an event that begins after a third of that time."""
+    end, received.is_away = time.monotonic() + OUTAGE_S, True
     for store in STORES.values():
         store.stop()
-    time.sleep(OUTAGE_S)
+    time.sleep(OUTAGE_S / 3)
+    if event:
+        event()
+    time.sleep(max(end - time.monotonic(), 0))
     start(*STORES.values())
+    received.is_away = False
     time.sleep(3)
 
 
@@ -306,6 +405,7 @@ def test():
             self.answer(200, f"# TYPE {name}_total counter\n{name}_total {value}\n".encode())
 
     serve(Pages, PAGES_PORT)
+    received = Received()
     start(*STORES.values())
     pool, faults = ThreadPoolExecutor(2 * len(deployments)), []
     list(pool.map(Deployment.begin, deployments))
@@ -322,10 +422,16 @@ def test():
             for name, count in begun.items()
         ),
     )
+
+    def in_all(method):
+        return lambda: list(pool.map(methodcaller(method), deployments))
+
     for event, cause in {
         "at rest": lambda: time.sleep(REST_S),
-        "a rolling restart": lambda: list(pool.map(methodcaller("restart"), deployments)),
-        "an outage": outage,
+        "a rolling restart": in_all("restart"),
+        "an outage": lambda: outage(received),
+        "a rolling restart in an outage": lambda: outage(received, in_all("restart")),
+        RENAMING: lambda: outage(received, in_all("rename")),
     }.items():
         is_over = threading.Event()
         clients = [pool.submit(one.send_until, is_over) for one in deployments]
@@ -335,9 +441,11 @@ def test():
             is_over.set()
         for client in clients:
             client.result()
-        faults += check(event, deployments)
+        faults += check(event, deployments, received)
     for reason, cell in {reason: cell for cell, reason in IMPOSSIBLE.items()}.items():
         print(f"* {cell[0]}, {cell[1]}: {reason}")
+    for (event, source), reason in KNOWN_FAULTS.items():
+        print(f"known fault, {source} after {event}: {reason}")
     if faults:
         fail("\n".join(["these cells are wrong:", *faults]))
 

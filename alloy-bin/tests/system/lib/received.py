@@ -21,11 +21,15 @@ class Received:
         # Labels, the time in nanoseconds, and the text. For Loki, too, a line that comes again with the same time is the same one.
         self.lines: set[tuple[str, bytes, str]] = set()
         self.lock = threading.Lock()
+        self.is_away = False
         received = self
 
         class Receiver(Quiet):
             def do_POST(self) -> None:
                 message = unsnap(self.body())
+                if received.is_away:
+                    self.answer(503)
+                    return
                 with received.lock:
                     received.take(message)
                 self.answer(204)
