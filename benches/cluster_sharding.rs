@@ -6,7 +6,8 @@
 use std::hint::black_box;
 use std::sync::Arc;
 
-use alloy_cluster::{Assignment, Key, Member, Node, Phase, Rank, Rendezvous, Ring, Sharder, View};
+use alloy_cluster::ownership::Assignment;
+use alloy_cluster::{Key, Member, Node, Phase, Rank, Rendezvous, Ring, Sharder, View};
 use hrw_hash::{HrwNode, HrwNodes};
 use rendezvous_hash::{DefaultNodeHasher, RendezvousNodes};
 use rustix::time::{ClockId, clock_gettime};

@@ -27,8 +27,6 @@ pub use crate::dispatch::dispatcher::{
 };
 #[doc(hidden)]
 pub use crate::dispatch::{backlogs::marks::Slot, dispatcher::Order};
-#[doc(hidden)]
-pub use crate::pipeline::outbox::{Checkpoint, Recovery};
 pub use crate::pipeline::outbox::{
     Directory, KeyEvent, KeyResult, LogFolder, Outbox, Outgoing, Place, Reply, Request,
     SinkOptions, Syncer,

@@ -59,7 +59,7 @@ pub enum Error {
         /// The other process.
         other: crate::membership::Node,
     },
-    /// The worker's [store](crate::StateStore) cannot be read, and no job has started. Or the worker could neither
+    /// The worker's [store](crate::jobs::StateStore) cannot be read, and no job has started. Or the worker could neither
     /// hand over nor save its last states: the keys continue with older ones.
     #[error("the store of the worker `{worker}` has failed: {source}")]
     #[non_exhaustive]
@@ -79,7 +79,7 @@ pub enum Error {
         /// The addresses that are equally likely.
         candidates: Vec<std::net::IpAddr>,
     },
-    /// The node's [`Driver`](crate::Driver) was dropped or has ended while a worker ran. The worker has aborted its jobs,
+    /// The node's [`Driver`](crate::network::Driver) was dropped or has ended while a worker ran. The worker has aborted its jobs,
     /// and other members take its keys. Bind a new node, and run its driver as long as its workers.
     #[error("the driver of the node is gone: keep Driver::run running as long as the workers")]
     DriverGone,

@@ -2,8 +2,8 @@
 //!
 #![doc = include_str!("../README.md")]
 //!
-//! This page lists the items of these three programs, and the modules have the lower layers. The items of all modules but
-//! `delivery` and `testing` can also be imported from the root.
+//! This page lists the items that these programs and the guide need. The modules have the lower layers, and the types that
+//! programs rarely name.
 #![warn(missing_debug_implementations)]
 #![forbid(unsafe_code)]
 
@@ -17,8 +17,6 @@ mod handover;
 mod dispatch;
 
 mod pipeline;
-
-mod released;
 
 // All subjects use these.
 mod error;
@@ -37,24 +35,37 @@ pub mod testing;
 #[doc(hidden)]
 pub mod timeouts;
 
-// The first page of the reference has the items of the README's three programs.
 #[doc(no_inline)]
 pub use bytes::Bytes;
 pub use error::Error;
-#[cfg(feature = "tokio")]
-pub use pipeline::worker::StopSignal;
+#[doc(inline)]
+pub use membership::{ClusterEvent, Member, Membership, Node, NodeName, Phase, View};
+#[doc(inline)]
+pub use ownership::{Key, Rank, Rendezvous, Ring, Sharder, StableKey};
+#[doc(inline)]
+pub use {jobs::StateFolder, network::KeyRing};
+
 #[cfg(feature = "tokio")]
 #[doc(inline)]
-pub use {jobs::KeyState, jobs::Worker, network::Cluster, network::ClusterConfig};
-#[doc(inline)]
-pub use {membership::Node, ownership::Key, ownership::StableKey};
+pub use {
+    jobs::{Departure, KeyState, Worker, WorkerHandle},
+    network::{Cluster, ClusterConfig},
+    pipeline::worker::StopSignal,
+};
 
 #[cfg(all(feature = "tokio", feature = "wal"))]
 #[doc(inline)]
 pub use delivery::{Outgoing, Output, Pipeline};
 
+// The examples of the lower layers import these from the root.
+#[cfg(feature = "tokio")]
 #[doc(no_inline)]
-pub use self::{handovers::*, jobs::*, membership::*, network::*, ownership::*};
+pub use network::{LinkListen, bind, bind_with};
+#[doc(no_inline)]
+pub use {
+    handovers::{Event, Handover, HandoverOptions},
+    network::Transport,
+};
 
 /// A [`Worker`] runs jobs that have a state but no records. Stores keep these states on disk.
 ///
@@ -72,7 +83,7 @@ pub mod jobs {
 
 /// The handle to a node ([`Cluster`]), its sockets, and the driver that serves them. A [`KeyRing`] encrypts packets and streams.
 ///
-/// [`Cluster::builder`] binds the sockets, and returns the handle and its [`Driver`]. Run the driver in a task of its own:
+/// [`Cluster::builder`] binds the sockets, and returns the handle and its [`Driver`](network::Driver). Run the driver in a task of its own:
 /// without it, the node answers no other member. The members need UDP for their probes, and TCP for larger messages.
 /// The module [`membership`] explains the protocol, and the [first page](crate#which-keys-are-mine) has a program.
 pub mod network {
@@ -82,8 +93,8 @@ pub mod network {
     pub use crate::membership::net::Transport;
     #[cfg(feature = "tokio")]
     pub use crate::membership::net::{
-        Cluster, ClusterBuilder, ClusterConfig, Driver, Incoming, LinkListen, Listen, Stats,
-        Traffic, Udp, bind, bind_with, interface_address,
+        Cluster, ClusterBuilder, ClusterConfig, Driver, Incoming, LinkListen, Stats, Traffic, bind,
+        bind_with, interface_address,
     };
     #[cfg(feature = "tokio")]
     pub use crate::membership::wire::frame::LINK_MAGIC;
@@ -110,8 +121,6 @@ pub mod handovers {
     #![doc = include_str!("dispatch/backlogs/protocol.md")]
 
     pub use crate::dispatch::backlogs::{Backlog, BacklogStatus, Backlogs};
-    #[doc(hidden)]
-    pub use crate::handover::StepLimits;
     #[cfg(feature = "tokio")]
     pub use crate::handover::driver::{Group, Groups, HandoverDriver};
     pub use crate::handover::{

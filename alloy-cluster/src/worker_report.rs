@@ -40,7 +40,7 @@ pub enum WorkerReportKind {
         /// The message of the panic.
         message: String,
     },
-    /// The number of keys with a [problem](crate::KeyProblem) has changed.
+    /// The number of keys with a [problem](crate::handovers::KeyProblem) has changed.
     #[non_exhaustive]
     Keys {
         /// The problem.

@@ -7,9 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use alloy_cluster::{
-    Balancer, Key, KeyCost, Load, Member, NodeName, Rendezvous, Ring, Sharder, View, Workload,
-};
+use alloy_cluster::ownership::{Balancer, KeyCost, Load, Workload};
+use alloy_cluster::{Key, Member, NodeName, Rendezvous, Ring, Sharder, View};
 
 use super::WATCHED;
 use super::events::{Script, Step};

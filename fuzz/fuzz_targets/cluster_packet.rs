@@ -7,8 +7,9 @@
 use std::num::NonZeroU8;
 use std::time::{Duration, Instant};
 
+use alloy_cluster::KeyRing;
+use alloy_cluster::membership::Swim;
 use alloy_cluster::testing::{envelope, fuzzed_node};
-use alloy_cluster::{KeyRing, Swim};
 use libfuzzer_sys::fuzz_target;
 
 /// More answers to one packet than anybody may cause.

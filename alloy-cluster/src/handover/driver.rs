@@ -114,7 +114,7 @@ impl<G> std::fmt::Debug for HandoverDriver<'_, G> {
 
 impl<'a, G: Groups> HandoverDriver<'a, G> {
     /// Creates a driver, and passes the current view to the groups. `cluster` sends the messages; it is `None` if there
-    /// is no network, as with [`Solo`](crate::Solo).
+    /// is no network, as with [`Solo`](crate::membership::Solo).
     pub fn new(
         membership: &'a dyn Membership,
         cluster: Option<&'a Cluster>,

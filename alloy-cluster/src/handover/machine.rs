@@ -320,11 +320,6 @@ impl Handover {
         }
     }
 
-    /// Discards the state of a key on which this node does not act.
-    pub fn forget_state(&mut self, key: Key) {
-        self.table.forget_state(key);
-    }
-
     /// Confirms that the caller has stopped a key and flushed its data after [`Event::Stop`]. With `None`, the
     /// state of the last update is kept.
     pub fn handle_stopped(&mut self, now: Instant, key: Key, state: Option<Bytes>) {
@@ -508,7 +503,7 @@ impl Handover {
 
     /// Reports that a key on which this node acts costs `amount` in each `interval`, such as the rows of a poll. The cost
     /// holds until the next report, and is smoothed over about eight. The unit is the caller's choice, and has to be the
-    /// same in all groups. Keys without a cost never move to [balance](crate::Balancer) the load.
+    /// same in all groups. Keys without a cost never move to [balance](crate::ownership::Balancer) the load.
     pub fn set_cost(&mut self, key: Key, amount: f64, interval: Duration) {
         if self.table.acts(key) {
             self.costs.of_key(key).set(amount, interval);

@@ -414,14 +414,6 @@ impl Table {
         }
     }
 
-    pub(super) fn forget_state(&mut self, key: Key) {
-        if let Some(entry) = self.entries.get_mut(&key)
-            && !entry.acts()
-        {
-            entry.copy = None;
-        }
-    }
-
     /// Stores a state from another source if it is newer than the known one.
     pub(super) fn keep_if_newer(&mut self, now: Instant, key: Key, held: Held, history: History) {
         let entry = self.insert(now, key);

@@ -7,7 +7,7 @@ use std::time::Duration;
 pub(crate) const VIEW_RECOVERY: Duration = Duration::from_millis(500);
 
 /// The state of a node's contact with the other members. The membership protocol decides it, and all other parts read it
-/// from the [lease](crate::Lease::contact).
+/// from the [lease](crate::membership::Lease::contact).
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Contact {

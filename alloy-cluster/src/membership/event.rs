@@ -46,12 +46,12 @@ pub enum ClusterEvent {
         /// The number of other members before the isolation.
         others: usize,
         /// The longest time that this node waits for them
-        /// ([`Timing::isolation_patience`](crate::Timing::isolation_patience)).
+        /// ([`Timing::isolation_patience`](crate::membership::Timing::isolation_patience)).
         patience: Duration,
     },
     /// Packets from another member arrive again after [`Isolated`](ClusterEvent::Isolated).
     Reconnected,
-    /// A node that knew other members before its restart ([`Hint`](crate::Hint)) finds none of
+    /// A node that knew other members before its restart ([`Hint`](crate::membership::Hint)) finds none of
     /// them. It owns all keys from now on.
     StartedAlone {
         /// The number of other members that it knew.

@@ -8,7 +8,7 @@ use super::contact::{Contact, VIEW_RECOVERY};
 /// The evidence that the other members have not replaced this node. The membership protocol renews the lease several
 /// times per watch interval, so it expires during a stall, before any task of the process runs again.
 ///
-/// Get a new one from [`Swim::lease`](crate::Swim::lease) or `Cluster::lease` for each check.
+/// Get a new one from [`Swim::lease`](crate::membership::Swim::lease) or `Cluster::lease` for each check.
 /// [`Handover::may_act`](crate::Handover::may_act) tells whether it allows work on a key.
 #[derive(Debug, Clone)]
 pub struct Lease {

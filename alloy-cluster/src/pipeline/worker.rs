@@ -245,7 +245,7 @@ impl<T: Clone + Send + 'static> Worker<T> {
     }
 
     /// Makes this node active and runs `work` for each key that it owns, until `until` is ready. Then hands the keys over.
-    /// The last worker of a member also leaves the cluster. The [`Driver`](crate::Driver) has to run meanwhile.
+    /// The last worker of a member also leaves the cluster. The [`Driver`](crate::network::Driver) has to run meanwhile.
     ///
     /// The jobs run as tasks of this future: dropping it stops them at once, like a crash, and other members take the keys.
     ///
@@ -266,7 +266,7 @@ impl<T: Clone + Send + 'static> Worker<T> {
         .await
     }
 
-    /// Runs jobs that return a `Result`, as [`run`](Worker::run) does. An error is [reported](crate::WorkerReportKind::JobFailed),
+    /// Runs jobs that return a `Result`, as [`run`](Worker::run) does. An error is [reported](crate::jobs::WorkerReportKind::JobFailed),
     /// and the job starts again after a pause, with its last state.
     ///
     /// # Errors

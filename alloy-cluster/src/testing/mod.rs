@@ -28,3 +28,10 @@ pub use conformance::{check_membership, check_sharder, check_state_store, check_
 pub use network::Network;
 pub use options::NetworkOptions;
 pub use worker::Started;
+
+// The crate's own tests drive these parts directly.
+pub use crate::handover::StepLimits;
+#[cfg(feature = "tokio")]
+pub use crate::membership::net::Udp;
+#[cfg(feature = "wal")]
+pub use crate::pipeline::outbox::{Checkpoint, Recovery};

@@ -3,9 +3,10 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use alloy_cluster::testing::{check_membership, check_state_store, check_transport};
+use alloy_cluster::membership::Solo;
+use alloy_cluster::testing::{Udp, check_membership, check_state_store, check_transport};
 use alloy_cluster::{
-    ClusterConfig, LinkListen, Member, Membership, Node, Phase, Solo, StateFolder, Udp, bind,
+    ClusterConfig, LinkListen, Member, Membership, Node, Phase, StateFolder, bind,
 };
 
 fn any_port() -> SocketAddr {

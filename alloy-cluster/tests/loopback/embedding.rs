@@ -5,9 +5,12 @@ use std::future::pending;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use alloy_cluster::handovers::Version;
+use alloy_cluster::jobs::{SavedState, StateFile, StateStore, WorkerReportKind};
+use alloy_cluster::network::Driver;
 use alloy_cluster::{
-    Cluster, ClusterConfig, ClusterEvent, Driver, Error, KeyState, LinkListen, Node, SavedState,
-    StateFile, StateFolder, StateStore, StopSignal, Version, Worker, WorkerReportKind, bind,
+    Cluster, ClusterConfig, ClusterEvent, Error, KeyState, LinkListen, Node, StateFolder,
+    StopSignal, Worker, bind,
 };
 use tokio::sync::mpsc;
 use tokio::time::timeout;

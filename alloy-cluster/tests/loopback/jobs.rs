@@ -4,9 +4,9 @@ use std::future::pending;
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
+use alloy_cluster::jobs::WorkerReportKind;
 use alloy_cluster::{
     Departure, Handover, HandoverOptions, Key, Membership, Rendezvous, StableKey, Worker,
-    WorkerReportKind,
 };
 
 use crate::members::{Counts, KEYS, Member, Running, keys, lock, wait_until, wait_until_shared};

@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use alloy_cluster::{Cluster, ClusterConfig, Membership, Node, Transport, Udp, bind_with};
+use alloy_cluster::testing::Udp;
+use alloy_cluster::{Cluster, ClusterConfig, Membership, Node, Transport, bind_with};
 use bytes::Bytes;
 use tokio::net::{TcpListener, TcpStream};
 

@@ -5,9 +5,10 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use alloy_cluster::handovers::{Activity, Origin};
 use alloy_cluster::{
-    Activity, Cluster, ClusterConfig, ClusterEvent, Event, Handover, HandoverOptions, LinkListen,
-    Membership, Node, Origin, Phase, Rendezvous, bind,
+    Cluster, ClusterConfig, ClusterEvent, Event, Handover, HandoverOptions, LinkListen, Membership,
+    Node, Phase, Rendezvous, bind,
 };
 use bytes::Bytes;
 use tokio::net::TcpListener;
@@ -166,7 +167,7 @@ async fn links_arrive_through_a_port_shared_with_the_caller() {
             while stream.peek(&mut first).await.is_ok_and(|len| len < 4) {
                 tokio::task::yield_now().await;
             }
-            assert_eq!(first, alloy_cluster::LINK_MAGIC);
+            assert_eq!(first, alloy_cluster::network::LINK_MAGIC);
             accepting.accept(stream).await;
         }
     });

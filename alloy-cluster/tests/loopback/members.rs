@@ -5,9 +5,11 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use alloy_cluster::jobs::WorkerReportKind;
+use alloy_cluster::membership::Timing;
 use alloy_cluster::{
     Cluster, ClusterConfig, ClusterEvent, Departure, Error, Key, KeyState, LinkListen, Node,
-    StopSignal, Timing, Worker, WorkerHandle, WorkerReportKind, bind,
+    StopSignal, Worker, WorkerHandle, bind,
 };
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;

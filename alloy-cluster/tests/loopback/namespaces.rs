@@ -11,9 +11,10 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use alloy_cluster::network::Driver;
+use alloy_cluster::testing::Udp;
 use alloy_cluster::{
-    Cluster, ClusterConfig, Driver, LinkListen, Membership, Node, Phase, Transport, Udp, bind,
-    bind_with,
+    Cluster, ClusterConfig, LinkListen, Membership, Node, Phase, Transport, bind, bind_with,
 };
 use rand::RngExt;
 use tokio::net::TcpListener;

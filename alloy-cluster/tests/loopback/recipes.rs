@@ -12,7 +12,8 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use alloy_cluster::{Cluster, ClusterConfig, KeyState, Node, Transport, Udp, Worker, bind_with};
+use alloy_cluster::testing::Udp;
+use alloy_cluster::{Cluster, ClusterConfig, KeyState, Node, Transport, Worker, bind_with};
 use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 

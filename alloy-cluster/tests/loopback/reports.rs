@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use alloy_cluster::{
-    ClusterEvent, Error, Handover, HandoverOptions, KeyProblemKind, Membership, ProblemKind, Ring,
-    Worker, WorkerReportKind,
-};
+use alloy_cluster::handovers::KeyProblemKind;
+use alloy_cluster::jobs::WorkerReportKind;
+use alloy_cluster::membership::ProblemKind;
+use alloy_cluster::{ClusterEvent, Error, Handover, HandoverOptions, Membership, Ring, Worker};
 
 use crate::members::{Counts, KEYS, Member, keys, lock, wait_until, wait_until_shared};
 

@@ -6,10 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use alloy_cluster::{
-    Departure, Error, Hint, Key, SavedState, StateFile, StateFolder, StateStore, Timing,
-    WorkerReportKind,
-};
+use alloy_cluster::jobs::{SavedState, StateFile, StateStore, WorkerReportKind};
+use alloy_cluster::membership::{Hint, Timing};
+use alloy_cluster::{Departure, Error, Key, StateFolder};
 
 use crate::members::{Counts, Member, Running, keys, wait_until, wait_until_shared};
 

@@ -6,9 +6,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
+use alloy_cluster::handovers::Origin;
 use alloy_cluster::{
-    Cluster, ClusterConfig, Departure, Error, Key, KeyState, LinkListen, Node, Origin, StopSignal,
-    Worker, WorkerHandle, bind,
+    Cluster, ClusterConfig, Departure, Error, Key, KeyState, LinkListen, Node, StopSignal, Worker,
+    WorkerHandle, bind,
 };
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;

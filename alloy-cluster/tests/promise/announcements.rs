@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use alloy_cluster::delivery::{DeliveryOptions, KeyEvent, Outbox};
-use alloy_cluster::{Member, Node, Swim, SwimConfig, Timing, View};
+use alloy_cluster::membership::{Swim, SwimConfig, Timing};
+use alloy_cluster::{Member, Node, View};
 
 use super::SUITE;
 use super::disk::Disk;

@@ -5,7 +5,8 @@ use std::io::{self, ErrorKind};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use alloy_cluster::delivery::{CopyName, LogFolder, Place};
-use alloy_cluster::{Hint, SavedState};
+use alloy_cluster::jobs::SavedState;
+use alloy_cluster::membership::Hint;
 use alloy_wal::{Crash, FaultyStorage, Log, Operation, Options, Wal};
 
 const SEGMENT_BYTES: u64 = 16 << 10;

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use alloy_cluster::delivery::{Outbox, Request};
-use alloy_cluster::{Handover, HandoverOptions, Key, NodeName, Phase, SavedState, Swim};
+use alloy_cluster::jobs::SavedState;
+use alloy_cluster::membership::Swim;
+use alloy_cluster::{Handover, HandoverOptions, Key, NodeName, Phase};
 use bytes::Bytes;
 
 use super::history::{History, Process, Step};

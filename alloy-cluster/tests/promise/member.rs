@@ -7,9 +7,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use alloy_cluster::delivery::{DeliveryOptions, KeyEvent, Outbox, Request};
-use alloy_cluster::{
-    Handover, Hint, Key, Node, NodeName, Phase, Rendezvous, Swim, SwimConfig, Timing,
-};
+use alloy_cluster::membership::{Hint, Swim, SwimConfig, Timing};
+use alloy_cluster::{Handover, Key, Node, NodeName, Phase, Rendezvous};
 use bytes::Bytes;
 
 use super::disk::Disk;

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use alloy_cluster::delivery::Inability;
-use alloy_cluster::{Activity, Contact};
+use alloy_cluster::handovers::Activity;
+use alloy_cluster::membership::Contact;
 
 use super::history::{Item, KEYS, Ms};
 use super::member::Member;

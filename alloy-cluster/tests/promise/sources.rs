@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use alloy_cluster::delivery::{Checkpoint, Recovery, SinkOptions};
-use alloy_cluster::{Event, Key, Phase, SavedState};
+use alloy_cluster::delivery::SinkOptions;
+use alloy_cluster::jobs::SavedState;
+use alloy_cluster::testing::{Checkpoint, Recovery};
+use alloy_cluster::{Event, Key, Phase};
 use bytes::Bytes;
 
 use super::history::{History, Item, KEYS, Ms, Process, REPLAYED, ROW_MS, SLOT_MS, TARGETS};

@@ -10,8 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use alloy_cluster::delivery::{Checkpoint, Recovery, SinkOptions};
-use alloy_cluster::{Event, HandoverOptions, Key, SavedState};
+use alloy_cluster::delivery::SinkOptions;
+use alloy_cluster::jobs::SavedState;
+use alloy_cluster::testing::{Checkpoint, Recovery};
+use alloy_cluster::{Event, HandoverOptions, Key};
 use bytes::Bytes;
 
 use super::history::{History, Item, KEYS, Ms, Process, TARGETS};

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use alloy_cluster::handovers::ATTACHMENT_BYTES_MAX;
 use alloy_cluster::testing::{Network, NetworkOptions};
-use alloy_cluster::{
-    ATTACHMENT_BYTES_MAX, Event, Handover, HandoverOptions, Phase, Rendezvous, View,
-};
+use alloy_cluster::{Event, Handover, HandoverOptions, Phase, Rendezvous, View};
 use bytes::Bytes;
 
 const MIB: usize = 1024 * 1024;

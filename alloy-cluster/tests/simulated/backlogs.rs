@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use alloy_cluster::handovers::{Backlog, Backlogs};
 use alloy_cluster::testing::{Network, NetworkOptions};
-use alloy_cluster::{Backlog, Backlogs, Key, NodeName};
+use alloy_cluster::{Key, NodeName};
 use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};

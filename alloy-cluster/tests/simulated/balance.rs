@@ -6,8 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use alloy_cluster::handovers::Origin;
 use alloy_cluster::testing::{Network, NetworkOptions};
-use alloy_cluster::{Handover, Key, NodeName, Origin, Phase};
+use alloy_cluster::{Handover, Key, NodeName, Phase};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 

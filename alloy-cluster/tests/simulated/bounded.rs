@@ -4,9 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use alloy_cluster::{
-    Assignment, Key, Member, Move, Node, NodeName, Phase, Rendezvous, Ring, Sharder, View,
-};
+use alloy_cluster::ownership::{Assignment, Move};
+use alloy_cluster::{Key, Member, Node, NodeName, Phase, Rendezvous, Ring, Sharder, View};
 
 const PERCENT: u32 = 110;
 

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
+use alloy_cluster::handovers::{KeyProblemKind, Origin};
 use alloy_cluster::testing::{Network, NetworkOptions};
-use alloy_cluster::{Handover, Key, KeyProblemKind, Origin, Phase};
+use alloy_cluster::{Handover, Key, Phase};
 
 const KEYS: Key = 40;
 const SEEDS: Range<u64> = 0..4;

@@ -8,8 +8,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alloy_cluster::handovers::Origin;
+use alloy_cluster::membership::ProblemKind;
 use alloy_cluster::testing::{Network, NetworkOptions};
-use alloy_cluster::{ClusterEvent, Key, Origin, Phase, ProblemKind, Ring};
+use alloy_cluster::{ClusterEvent, Key, Phase, Ring};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use alloy_cluster::handovers::{Origin, Version};
 use alloy_cluster::testing::{Network, NetworkOptions};
 use alloy_cluster::{
-    Event, Handover, HandoverOptions, Key, Member, Node, Origin, Phase, Rendezvous, Sharder,
-    Version, View,
+    Event, Handover, HandoverOptions, Key, Member, Node, Phase, Rendezvous, Sharder, View,
 };
 
 const KEYS: Key = 40;

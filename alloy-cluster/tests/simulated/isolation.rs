@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
+use alloy_cluster::membership::Timing;
 use alloy_cluster::testing::{Network, NetworkOptions};
-use alloy_cluster::{ClusterEvent, Key, Timing};
+use alloy_cluster::{ClusterEvent, Key};
 
 const KEYS: Key = 40;
 

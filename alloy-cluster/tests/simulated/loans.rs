@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
+use alloy_cluster::handovers::{Activity, Origin};
 use alloy_cluster::testing::{Network, NetworkOptions};
-use alloy_cluster::{Activity, Key, NodeName, Origin, Rank, Rendezvous, Sharder};
+use alloy_cluster::{Key, NodeName, Rank, Rendezvous, Sharder};
 
 const KEY: Key = 0;
 
@@ -32,13 +33,15 @@ fn settle(network: &mut Network) {
 
 /// Reports that a node cannot work on the key, and returns the node that it asks.
 fn cannot(network: &mut Network, name: &str, attempt: usize) -> Option<String> {
-    let asked = network.with_handover(name, |handover, now| handover.cannot(now, KEY, attempt));
+    let asked = network.with_handover(name, |handover, now| {
+        handover.report_unable(now, KEY, attempt)
+    });
     settle(network);
     asked.map(|name| name.to_string())
 }
 
 fn can(network: &mut Network, name: &str) -> bool {
-    let is_moved = network.with_handover(name, |handover, now| handover.can(now, KEY));
+    let is_moved = network.with_handover(name, |handover, now| handover.report_able(now, KEY));
     settle(network);
     is_moved
 }

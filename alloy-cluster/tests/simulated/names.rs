@@ -4,7 +4,8 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use alloy_cluster::{ClusterEvent, Member, Node, Phase, Swim, SwimConfig, Timing};
+use alloy_cluster::membership::{Swim, SwimConfig, Timing};
+use alloy_cluster::{ClusterEvent, Member, Node, Phase};
 
 fn address(port: u16) -> SocketAddr {
     ([10, 0, 0, 1], port).into()

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use alloy_cluster::testing::{Network, NetworkOptions};
-use alloy_cluster::{Activity, Hint, Key, Member, Node, Phase, StepLimits, Version, View};
+use alloy_cluster::handovers::{Activity, Version};
+use alloy_cluster::membership::Hint;
+use alloy_cluster::testing::{Network, NetworkOptions, StepLimits};
+use alloy_cluster::{Key, Member, Node, Phase, View};
 use bytes::Bytes;
 
 const KEYS: Key = 30;

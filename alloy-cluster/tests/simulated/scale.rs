@@ -15,8 +15,9 @@
 
 use std::time::{Duration, Instant};
 
+use alloy_cluster::NodeName;
+use alloy_cluster::membership::Timing;
 use alloy_cluster::testing::{Network, NetworkOptions};
-use alloy_cluster::{NodeName, Timing};
 
 fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)

@@ -5,9 +5,10 @@ use std::net::SocketAddr;
 use std::num::NonZeroU8;
 use std::time::Duration;
 
+use alloy_cluster::membership::Hint;
 use alloy_cluster::testing::{Network, NetworkOptions};
 use alloy_cluster::{
-    Cluster, ClusterConfig, ClusterEvent, Hint, KeyRing, LinkListen, Membership, Node, Phase, bind,
+    Cluster, ClusterConfig, ClusterEvent, KeyRing, LinkListen, Membership, Node, Phase, bind,
 };
 use bytes::Bytes;
 use tokio::task::JoinHandle;
@@ -163,8 +164,8 @@ async fn sealed_streams_carry_messages_while_the_keys_change() {
         new().opens(id(1), [1; 32]),
         new(),
     ] {
-        a.set_keys(Some(ring.clone())).await;
-        b.set_keys(Some(ring)).await;
+        a.set_key_ring(Some(ring.clone())).await;
+        b.set_key_ring(Some(ring)).await;
         for _ in 0..20 {
             a.send(b.me(), "numbers", Bytes::from(vec![next; 5000]));
             let message = timeout(PATIENCE, incoming.recv())

@@ -4,8 +4,9 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use alloy_cluster::ownership::Assignment;
 use alloy_cluster::testing::check_sharder;
-use alloy_cluster::{Assignment, Key, Member, Node, Phase, Rank, Rendezvous, Ring, Sharder, View};
+use alloy_cluster::{Key, Member, Node, Phase, Rank, Rendezvous, Ring, Sharder, View};
 
 fn member(name: &str, zone: &str, weight: u16) -> Member {
     let address = SocketAddr::from(([127, 0, 0, 1], 1));

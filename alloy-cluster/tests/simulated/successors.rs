@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alloy_cluster::handovers::Activity;
 use alloy_cluster::testing::{Network, NetworkOptions};
-use alloy_cluster::{Activity, Event, Handover, HandoverOptions, Key, NodeName, Phase, Rendezvous};
+use alloy_cluster::{Event, Handover, HandoverOptions, Key, NodeName, Phase, Rendezvous};
 
 const KEYS: Key = 30;
 

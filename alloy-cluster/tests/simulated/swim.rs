@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
+use alloy_cluster::membership::Refused;
 use alloy_cluster::testing::{Network, NetworkOptions};
-use alloy_cluster::{ClusterEvent, NodeName, Phase, Refused};
+use alloy_cluster::{ClusterEvent, NodeName, Phase};
 
 const SEEDS: std::ops::Range<u64> = 0..12;
 

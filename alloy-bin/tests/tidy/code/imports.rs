@@ -16,7 +16,7 @@ const ORDER: [(&str, &[&str]); 2] = [
             "handover",
             "dispatch",
             "pipeline",
-            "delivery released testing",
+            "delivery testing",
         ],
     ),
     (

@@ -140,7 +140,7 @@ impl Health {
     pub(super) fn inability(&self) -> Option<Inability> {
         match self.unable_since {
             Some(_) => Some(Inability::CannotDeliver),
-            None => self.is_hanging.then_some(Inability::SlowDisk),
+            None => self.is_hanging.then_some(Inability::CannotStore),
         }
     }
 

@@ -318,8 +318,8 @@ pub enum Action {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Inability {
-    /// Records wait for a sync, and none has succeeded for 7 s. Syncs that are only slow do not count.
-    SlowDisk,
+    /// Records wait for a sync, and none has succeeded for 7 s, because the disk hangs, fails or is full. Syncs that are only slow do not count.
+    CannotStore,
     /// The member's records get older and older, or all its jobs keep failing, while other members deliver on time.
     CannotDeliver,
 }

@@ -1,8 +1,10 @@
 //! [`ClusterBuilder`]: the choices for starting a node. New options are added here, because a new field of
 //! [`ClusterConfig`] would break programs.
 
+use std::net::SocketAddr;
+
 use crate::error::Error;
-use crate::membership::net::{Cluster, ClusterConfig, Driver, LinkListen, Listen, bind};
+use crate::membership::net::{Cluster, ClusterConfig, Driver, LinkListen, bind};
 
 /// Starts a node with more choices than [`ClusterConfig`] has. Later versions add their options as methods of this type.
 ///
@@ -25,7 +27,7 @@ use crate::membership::net::{Cluster, ClusterConfig, Driver, LinkListen, Listen,
 #[must_use]
 pub struct ClusterBuilder {
     config: ClusterConfig,
-    listen: Listen,
+    listen: SocketAddr,
     links: LinkListen,
 }
 
@@ -33,7 +35,7 @@ impl Cluster {
     /// Returns a builder that starts a node with this configuration.
     pub fn builder(config: ClusterConfig) -> ClusterBuilder {
         ClusterBuilder {
-            listen: config.node.address.into(),
+            listen: config.node.address,
             links: LinkListen::Own,
             config,
         }
@@ -41,9 +43,9 @@ impl Cluster {
 }
 
 impl ClusterBuilder {
-    /// Sets the address or socket on which the node listens. Default: the address of [`ClusterConfig::node`].
-    pub fn with_listen(mut self, listen: impl Into<Listen>) -> Self {
-        self.listen = listen.into();
+    /// Sets the address on which the node listens. Default: the address of [`ClusterConfig::node`].
+    pub fn with_listen(mut self, listen: SocketAddr) -> Self {
+        self.listen = listen;
         self
     }
 

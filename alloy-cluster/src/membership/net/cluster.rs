@@ -1,13 +1,13 @@
 //! [`Cluster`], the handle to a running node, and [`bind`], which creates it.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::address::advertised_ip;
@@ -43,7 +43,7 @@ const EVENTS_MAX: usize = 1024;
 const PORT_ATTEMPTS: usize = 16;
 
 /// Configuration of this node and of the ways to find its cluster. It gains no fields; new
-/// options are methods of [`ClusterBuilder`](crate::ClusterBuilder).
+/// options are methods of [`ClusterBuilder`](crate::network::ClusterBuilder).
 #[derive(Debug, Clone)]
 pub struct ClusterConfig {
     /// The cluster's name, 1 to 255 bytes. Nodes of a cluster with another name are refused.
@@ -119,49 +119,28 @@ impl ClusterConfig {
     }
 }
 
-/// The UDP address or socket on which this node receives datagrams.
-#[derive(Debug)]
-pub enum Listen {
-    /// Binds this address. Port 0 selects a free port.
-    Address(SocketAddr),
-    /// Uses this socket.
-    Socket(UdpSocket),
-}
-
-impl From<SocketAddr> for Listen {
-    fn from(address: SocketAddr) -> Self {
-        Listen::Address(address)
-    }
-}
-
-impl From<UdpSocket> for Listen {
-    fn from(socket: UdpSocket) -> Self {
-        Listen::Socket(socket)
-    }
-}
-
 /// The way in which this node accepts the TCP links of its peers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LinkListen {
     /// The node listens for TCP on the address and port of the datagrams.
     Own,
     /// The caller listens on that port, together with other services. It passes each stream that
-    /// begins with [`LINK_MAGIC`](crate::LINK_MAGIC) to [`Cluster::accept`].
+    /// begins with [`LINK_MAGIC`](crate::network::LINK_MAGIC) to [`Cluster::accept`].
     Shared,
 }
 
-/// Binds a node. Returns the handle and the driver, which the caller has to run.
+/// Binds a node, as [`Cluster::builder`] does. Returns the handle and the driver, which the caller has to run.
 ///
 /// Nothing happens until [`Driver::run`] is polled. A node that finds no member within
 /// `join_timeout` forms a cluster of one: it owns all keys once it is active, and shares them when
 /// other members join. `set_phase(Active)` returns after that wait.
 pub async fn bind(
     mut config: ClusterConfig,
-    listen: impl Into<Listen>,
+    listen: SocketAddr,
     links: LinkListen,
 ) -> Result<(Cluster, Driver), Error> {
     let places = places(&config)?;
-    let (udp, listener) = bind_sockets(listen.into(), links).await?;
+    let (udp, listener) = bind_sockets(listen, links).await?;
     let bound = udp.local_address();
     if config.node.address.port() == 0 {
         config.node.address.set_port(bound.port());
@@ -203,20 +182,10 @@ fn places(config: &ClusterConfig) -> Result<Vec<Place>, Error> {
 }
 
 async fn bind_sockets(
-    listen: Listen,
+    address: SocketAddr,
     links: LinkListen,
 ) -> Result<(Udp, Option<TcpListener>), Error> {
-    let (mut udp, address) = match listen {
-        Listen::Address(address) => (bind_udp(address).await?, address),
-        Listen::Socket(socket) => {
-            let udp = Udp::from_socket(socket).map_err(|source| Error::Bind {
-                address: (Ipv4Addr::UNSPECIFIED, 0).into(),
-                source,
-            })?;
-            let address = udp.local_address();
-            (udp, address)
-        }
-    };
+    let mut udp = bind_udp(address).await?;
     if links == LinkListen::Shared {
         return Ok((udp, None));
     }
@@ -387,7 +356,7 @@ impl Cluster {
         }
     }
 
-    /// Takes over a stream that begins with [`LINK_MAGIC`](crate::LINK_MAGIC). The caller must have
+    /// Takes over a stream that begins with [`LINK_MAGIC`](crate::network::LINK_MAGIC). The caller must have
     /// peeked at these bytes without consuming them.
     pub async fn accept(&self, stream: TcpStream) {
         // Sending fails only after the driver has ended. The stream is then closed, as it should
@@ -395,9 +364,9 @@ impl Cluster {
         let _ended = self.commands.send(Command::Accept(stream)).await;
     }
 
-    /// Replaces the keys while the node runs, and returns once the new keys are in use. [`KeyRing`]
+    /// Replaces the keys for encryption while the node runs, and returns once the new keys are in use. [`KeyRing`]
     /// describes how a cluster changes its keys without interruption.
-    pub async fn set_keys(&self, keys: Option<KeyRing>) {
+    pub async fn set_key_ring(&self, keys: Option<KeyRing>) {
         self.ask(|done| Command::SetKeys(keys, done)).await;
     }
 

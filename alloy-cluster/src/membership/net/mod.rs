@@ -40,17 +40,19 @@ mod place;
 mod pulse;
 mod transport;
 #[cfg(feature = "tokio")]
+#[cfg_attr(not(feature = "testing"), allow(unreachable_pub))]
 mod udp;
 
 pub use self::transport::Transport;
+#[cfg(all(feature = "tokio", feature = "testing"))]
+pub use self::udp::Udp;
 #[cfg(feature = "tokio")]
 pub use self::{
     address::interface_address,
     builder::ClusterBuilder,
-    cluster::{Cluster, ClusterConfig, LinkListen, Listen, bind, bind_with},
+    cluster::{Cluster, ClusterConfig, LinkListen, bind, bind_with},
     counters::{Stats, Traffic},
     driver::Driver,
     link::Incoming,
     pulse::Pulse,
-    udp::Udp,
 };

@@ -24,7 +24,7 @@ struct Beats {
 }
 
 impl Pulse {
-    /// Creates a pulse. A pause of `stall_min` is a [stall](crate::Lease::was_stalled), and after `stuck_after` the work
+    /// Creates a pulse. A pause of `stall_min` is a [stall](crate::membership::Lease::was_stalled), and after `stuck_after` the work
     /// is stuck. The time before the first beat is no pause.
     pub fn new(stall_min: Duration, stuck_after: Duration) -> Self {
         Pulse {

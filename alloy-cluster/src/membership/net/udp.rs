@@ -18,11 +18,7 @@ pub struct Udp {
 impl Udp {
     /// Binds the address. Port 0 selects a free port.
     pub async fn bind(address: SocketAddr) -> io::Result<Self> {
-        Udp::from_socket(UdpSocket::bind(address).await?)
-    }
-
-    /// Uses a socket that is already bound.
-    pub fn from_socket(socket: UdpSocket) -> io::Result<Self> {
+        let socket = UdpSocket::bind(address).await?;
         let address = socket.local_addr()?;
         Ok(Udp { socket, address })
     }

@@ -65,7 +65,7 @@ const WINDOW: u64 = 128;
 /// ring is cheap to clone.
 ///
 /// A key is changed without interruption in three steps. Finish each step on all nodes before the
-/// next one ([`Cluster::set_keys`](crate::Cluster::set_keys)):
+/// next one ([`Cluster::set_key_ring`](crate::Cluster::set_key_ring)):
 ///
 /// 1. `new(1, old).opens(2, new)`
 /// 2. `new(2, new).opens(1, old)`

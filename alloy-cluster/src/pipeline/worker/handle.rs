@@ -240,7 +240,7 @@ impl<T> WorkerHandle<T> {
             .with_handover(|handover| handover.placement(key))
     }
 
-    /// Returns the item of a key, such as one that a [report](crate::WorkerReport) names.
+    /// Returns the item of a key, such as one that a [report](crate::jobs::WorkerReport) names.
     pub fn item(&self, key: Key) -> Option<T>
     where
         T: Clone,

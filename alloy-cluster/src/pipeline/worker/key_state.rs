@@ -38,7 +38,7 @@ impl std::fmt::Debug for KeyState {
 }
 
 impl KeyState {
-    /// Returns the key, by which [reports](crate::WorkerReport) name the job.
+    /// Returns the key, by which [reports](crate::jobs::WorkerReport) name the job.
     pub fn key(&self) -> Key {
         self.key
     }
@@ -73,7 +73,7 @@ impl KeyState {
     /// Ask before each step. After the key has come to this member, the first call may have to ask the others, and is false
     /// until they have answered. While a member that lives cannot answer, as behind a blocked TCP port, it stays false.
     ///
-    /// A member that is cut off alone notices that within 2.5 [watch intervals](crate::Timing::watch_interval), before the
+    /// A member that is cut off alone notices that within 2.5 [watch intervals](crate::membership::Timing::watch_interval), before the
     /// others take its keys. Several members that are cut off together need as long as the others, so two owners can overlap
     /// for some seconds. Only the destination can rule that out, with a lock or a transaction.
     pub fn has_majority(&self, size: usize) -> bool {

@@ -5,7 +5,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use alloy_cluster::delivery::{KeyResult, PipelineBuilder};
-use alloy_cluster::{Activity, Key, Output, Pipeline, StopSignal, Worker};
+use alloy_cluster::handovers::Activity;
+use alloy_cluster::{Key, Output, Pipeline, StopSignal, Worker};
 
 use super::world::{TABLES, World, build, wait_until};
 

@@ -4,8 +4,9 @@ use std::net::UdpSocket;
 use std::time::Duration;
 
 use alloy_cluster::delivery::AppendError;
+use alloy_cluster::membership::ProblemKind;
 use alloy_cluster::{
-    Departure, Error, Key, KeyRing, Membership, Outgoing, Output, Pipeline, ProblemKind, StopSignal,
+    Departure, Error, Key, KeyRing, Membership, Outgoing, Output, Pipeline, StopSignal,
 };
 use tokio::sync::mpsc;
 use tokio::time::sleep;

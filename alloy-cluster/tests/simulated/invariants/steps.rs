@@ -1,8 +1,8 @@
 //! Invariants of a handover that works in small steps, as that of a worker does: few claims are open, planned moves have one
 //! owner, and every key ends up with one.
 
-use alloy_cluster::testing::{Network, NetworkOptions};
-use alloy_cluster::{Phase, StepLimits};
+use alloy_cluster::Phase;
+use alloy_cluster::testing::{Network, NetworkOptions, StepLimits};
 use rand::RngExt;
 
 use super::{Chaos, ms, seeds};

@@ -8,8 +8,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant};
 
+use alloy_cluster::Phase;
 use alloy_cluster::delivery::{DeliveryOptions, Dispatcher};
-use alloy_cluster::{Backlogs, Contact, Incoming, Phase};
+use alloy_cluster::handovers::Backlogs;
+use alloy_cluster::membership::Contact;
+use alloy_cluster::network::Incoming;
 use bytes::Bytes;
 use tokio::sync::Notify;
 use twox_hash::XxHash3_64;

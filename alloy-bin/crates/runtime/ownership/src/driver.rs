@@ -3,8 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use alloy_cluster::handovers::{Groups, HandoverDriver};
+use alloy_cluster::network::Incoming;
+use alloy_cluster::ownership::MemberLoad;
 use alloy_cluster::timeouts::HEALTH_INTERVAL;
-use alloy_cluster::{ClusterEvent, Groups, Handover, HandoverDriver, Incoming, MemberLoad};
+use alloy_cluster::{ClusterEvent, Handover};
 use alloy_system::internal::storage_watch;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;

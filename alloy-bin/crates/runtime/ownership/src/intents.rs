@@ -21,7 +21,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use alloy_cluster::{Handover, Version};
+use alloy_cluster::Handover;
+use alloy_cluster::handovers::Version;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use acting::{Acting, Batch};

@@ -1,6 +1,6 @@
 //! Items for the agent's other crates. They are no API, and may change in any version.
 
-pub use alloy_cluster::Activity;
+pub use alloy_cluster::handovers::Activity;
 
 pub use crate::files::log_shard::former::FormerStates;
 pub use crate::files::readers::Readers;

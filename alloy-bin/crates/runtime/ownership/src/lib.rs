@@ -31,8 +31,8 @@ mod seen;
 mod service;
 mod start;
 
-pub use alloy_cluster::{ATTACHMENT_BYTES_MAX, Version};
-pub use alloy_cluster::{Backlog, BacklogStatus, MemberLoad};
+pub use alloy_cluster::handovers::{ATTACHMENT_BYTES_MAX, Backlog, BacklogStatus, Version};
+pub use alloy_cluster::ownership::MemberLoad;
 pub use backlogs::{BACKLOG_WAIT, Destination};
 pub use files::log_shard::{BegunPeriod, LogShard, OwnPositions};
 pub use files::periods::OwnerFence;

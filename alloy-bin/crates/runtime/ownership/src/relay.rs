@@ -20,7 +20,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
-use alloy_cluster::{Incoming, NodeName, Rendezvous, Sharder, View};
+use alloy_cluster::network::Incoming;
+use alloy_cluster::{NodeName, Rendezvous, Sharder, View};
 use async_trait::async_trait;
 use bytes::{Buf, Bytes};
 use tokio::sync::Semaphore;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use alloy_cluster::{Backlog, BacklogStatus};
+use alloy_cluster::handovers::{Backlog, BacklogStatus};
 use bytes::Bytes;
 
 use crate::backlogs::{Destination, file_in};

@@ -6,7 +6,9 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
-use alloy_cluster::{HandoverOptions, MemberLoad, Phase, Pulse};
+use alloy_cluster::network::Pulse;
+use alloy_cluster::ownership::MemberLoad;
+use alloy_cluster::{HandoverOptions, Phase};
 use alloy_formats::telemetry::Work;
 
 use crate::backlogs::{Destination, Destinations};

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use alloy_cluster::{
-    Cluster, ClusterConfig, ClusterEvent, Driver, LINK_MAGIC, LinkListen, Member, Node, Solo, bind,
-};
+use alloy_cluster::membership::Solo;
+use alloy_cluster::network::{Driver, LINK_MAGIC};
+use alloy_cluster::{Cluster, ClusterConfig, ClusterEvent, LinkListen, Member, Node, bind};
 use alloy_system::internal::OwnThread;
 use alloy_system::{finished, inherit};
 use anyhow::Context;

@@ -54,7 +54,7 @@ impl Watcher {
         self.cannot_deliver
             .set(&CANNOT_DELIVER, cannot_deliver.then_some(endpoint));
         // The watch of the volume sees a call that hangs by itself, but not a log that keeps failing.
-        if inability == Some(Inability::SlowDisk)
+        if inability == Some(Inability::CannotStore)
             && let Some(trouble) = logs.own.endpoint_log.disk_trouble().borrow().clone()
         {
             note_failure(WAL, &std::io::Error::other(trouble));

@@ -16,7 +16,8 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use alloy_cluster::{Incoming, Version};
+use alloy_cluster::handovers::Version;
+use alloy_cluster::network::Incoming;
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;

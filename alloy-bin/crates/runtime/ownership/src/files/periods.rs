@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use alloy_cluster::Incoming;
+use alloy_cluster::network::Incoming;
 use bytes::Bytes;
 
 use crate::intents::fence::{Waiting, put, waits_for_contact};

@@ -9,7 +9,9 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
-use alloy_cluster::{Incoming, Key, MemberLoad, NodeName, StableKey};
+use alloy_cluster::network::Incoming;
+use alloy_cluster::ownership::MemberLoad;
+use alloy_cluster::{Key, NodeName, StableKey};
 use bytes::{Buf, BufMut};
 
 use super::insight::{Explanation, Filter};

@@ -4,7 +4,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use alloy_cluster::{Handover, KeyStatus, Member, PeerProblem, Phase, Placement, View};
+use alloy_cluster::handovers::{KeyStatus, Placement};
+use alloy_cluster::membership::PeerProblem;
+use alloy_cluster::{Handover, Member, Phase, View};
 use serde::Serialize;
 
 use crate::member::history::Change;

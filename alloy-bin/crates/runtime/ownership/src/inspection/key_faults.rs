@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use alloy_cluster::KeyProblemKind;
+use alloy_cluster::handovers::KeyProblemKind;
 use alloy_formats::telemetry::Page;
 
 use crate::service::Ownership;

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use alloy_cluster::{HandoverStats, Member, Phase, Refused, Stats, Traffic};
+use alloy_cluster::handovers::HandoverStats;
+use alloy_cluster::membership::Refused;
+use alloy_cluster::network::{Stats, Traffic};
+use alloy_cluster::{Member, Phase};
 
 use super::insight::state_name;
 use crate::intents::IntentStats;

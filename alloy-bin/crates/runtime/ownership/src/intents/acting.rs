@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use alloy_cluster::Version;
+use alloy_cluster::handovers::Version;
 use bytes::Bytes;
 
 use super::BATCHES_MAX;

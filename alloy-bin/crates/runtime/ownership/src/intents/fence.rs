@@ -2,7 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use alloy_cluster::{Handover, HandoverOptions, Lease, Trust};
+use alloy_cluster::handovers::Trust;
+use alloy_cluster::membership::Lease;
+use alloy_cluster::{Handover, HandoverOptions};
 
 use super::{Intents, Verdict};
 use alloy_cluster::timeouts::ABSENCE_TIMEOUT;

@@ -10,7 +10,7 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use alloy_cluster::Contact;
+use alloy_cluster::membership::Contact;
 use alloy_cluster::timeouts::{ABSENCE_TIMEOUT, TICK};
 
 use super::local::LocalMember;

@@ -4,7 +4,7 @@ use std::net::{AddrParseError, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use alloy_cluster::Timing;
+use alloy_cluster::membership::Timing;
 use anyhow::{Context, bail};
 use clap::{Args, ValueEnum};
 

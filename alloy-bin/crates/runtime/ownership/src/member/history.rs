@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Mutex;
 
-use alloy_cluster::{ClusterEvent, ProblemKind};
+use alloy_cluster::ClusterEvent;
+use alloy_cluster::membership::ProblemKind;
 use serde::Serialize;
 
 use crate::lock::lock;

@@ -130,7 +130,7 @@ impl Keys {
             };
             match now.and_then(|now| Ok((parse(&now)?.context("it has no key")?, now))) {
                 Ok((ring, now)) => {
-                    cluster.set_keys(Some(ring)).await;
+                    cluster.set_key_ring(Some(ring)).await;
                     text = now;
                     open_port.set(&OPEN_PORT, opening(&text, listen));
                     unusable.clear();

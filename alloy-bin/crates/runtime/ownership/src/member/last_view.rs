@@ -9,7 +9,8 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use alloy_cluster::{Hint, Membership, NodeName};
+use alloy_cluster::membership::Hint;
+use alloy_cluster::{Membership, NodeName};
 use alloy_system::internal::storage_watch::checked_in;
 use alloy_system::{finished, spawn_blocking, storage};
 

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use alloy_cluster::Pulse;
+use alloy_cluster::network::Pulse;
 use alloy_system::internal::storage_watch;
 
 use super::flags::ClusterFlags;

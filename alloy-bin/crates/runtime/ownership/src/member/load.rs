@@ -4,7 +4,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use alloy_cluster::MemberLoad;
+use alloy_cluster::ownership::MemberLoad;
 
 use super::shard::Keeper;
 use crate::lock::lock;

@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use alloy_cluster::{Cluster, Hint, Membership, NodeName, Phase, View};
+use alloy_cluster::membership::Hint;
+use alloy_cluster::{Cluster, Membership, NodeName, Phase, View};
 use bytes::Bytes;
 use tokio::time::timeout_at;
 use tokio_util::sync::CancellationToken;

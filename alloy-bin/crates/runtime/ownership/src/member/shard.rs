@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant};
 
-use alloy_cluster::{
-    Activity, Cluster, Event, Group, Handover, Hint, Incoming, Lease, Membership as _, NodeName,
-    Version, View,
-};
+use alloy_cluster::handovers::{Activity, Group, Version};
+use alloy_cluster::membership::{Hint, Lease};
+use alloy_cluster::network::Incoming;
+use alloy_cluster::{Cluster, Event, Handover, Membership as _, NodeName, View};
 use alloy_formats::telemetry::SampleBatch;
 use alloy_system::internal::BoxFuture;
 use bytes::Bytes;
@@ -302,11 +302,11 @@ impl Inner {
     }
 }
 
-impl From<alloy_cluster::Origin> for Origin {
-    fn from(origin: alloy_cluster::Origin) -> Self {
+impl From<alloy_cluster::handovers::Origin> for Origin {
+    fn from(origin: alloy_cluster::handovers::Origin) -> Self {
         match origin {
-            alloy_cluster::Origin::Handed { .. } => Origin::Handed,
-            alloy_cluster::Origin::Replica { .. } => Origin::Replica,
+            alloy_cluster::handovers::Origin::Handed { .. } => Origin::Handed,
+            alloy_cluster::handovers::Origin::Replica { .. } => Origin::Replica,
             _ => Origin::Fresh,
         }
     }

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use alloy_cluster::{Handover, HandoverOptions, Hint, Member, Phase, Rendezvous, View};
+use alloy_cluster::membership::Hint;
+use alloy_cluster::{Handover, HandoverOptions, Member, Phase, Rendezvous, View};
 use tokio::sync::Notify;
 
 use super::local::LocalMember;

@@ -1,6 +1,6 @@
 //! Tests of lookups between members that pass their messages directly, in virtual time.
 
-use alloy_cluster::Version;
+use alloy_cluster::handovers::Version;
 
 use super::*;
 use crate::intents::{Inherited, Intents, Lineage};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use alloy_cluster::Groups;
+use alloy_cluster::handovers::Groups;
 use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 
@@ -465,7 +465,8 @@ async fn who_was_there_is_written_down_for_the_next_start() {
         .address
         .parse()
         .unwrap();
-    let known = || alloy_cluster::Hint::decode(&std::fs::read(&file).unwrap_or_default());
+    let known =
+        || alloy_cluster::membership::Hint::decode(&std::fs::read(&file).unwrap_or_default());
     until("it is written", || {
         known().members() == [("other".into(), address)]
     })

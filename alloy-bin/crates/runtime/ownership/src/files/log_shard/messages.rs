@@ -12,7 +12,7 @@
 //! Version 0.6.0 takes the entry of a component for a question about an unknown file. It sends none, and gets no answers
 //! of the kinds 3 and 4.
 
-use alloy_cluster::Version;
+use alloy_cluster::handovers::Version;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::saved_states::Record;

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use alloy_cluster::{Handover, SavedState, Version};
+use alloy_cluster::Handover;
+use alloy_cluster::handovers::Version;
+use alloy_cluster::jobs::SavedState;
 use bytes::Bytes;
 
 use crate::intents::State;

@@ -8,7 +8,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use alloy_cluster::{Activity, Incoming, NodeName, Phase, StateFile};
+use alloy_cluster::handovers::Activity;
+use alloy_cluster::jobs::StateFile;
+use alloy_cluster::network::Incoming;
+use alloy_cluster::{NodeName, Phase};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio_util::sync::CancellationToken;

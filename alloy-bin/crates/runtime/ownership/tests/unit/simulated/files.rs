@@ -6,7 +6,9 @@ use std::ops::Range;
 use std::time::Instant;
 
 use alloy_cluster::delivery::Request;
-use alloy_cluster::{Activity, Event, HandoverOptions, Key, NodeName, Phase, SavedState};
+use alloy_cluster::handovers::Activity;
+use alloy_cluster::jobs::SavedState;
+use alloy_cluster::{Event, HandoverOptions, Key, NodeName, Phase};
 use bytes::Bytes;
 
 use super::promise::history::{History, Item, Process, REPLAYED, TARGETS};
