@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, mpsc};
 use std::task::{Poll, Waker};
 
-use crate::{Error, Log, Position, Result, Wal};
+use crate::{Error, Position, Result, Wal};
 
 /// The largest number of batches that share one sync, so that the first of them is answered even
 /// if new ones never stop coming.
@@ -41,11 +41,16 @@ pub struct Appender {
 }
 
 /// Writes and syncs the batches of an [`Appender`], on a thread that the caller provides.
-#[derive(Debug)]
 #[must_use = "appends wait until `run` is called"]
 pub struct Writer {
-    log: Arc<Log>,
+    log: Box<dyn Wal>,
     requests: mpsc::Receiver<Request>,
+}
+
+impl std::fmt::Debug for Writer {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "Writer({:?})", self.log.watermarks())
+    }
 }
 
 /// A waiting call of `append`, as the writer sees it. Dropping it wakes the call.
@@ -59,8 +64,9 @@ struct Call {
 }
 
 impl Appender {
-    /// Returns an appender, and the writer that the caller has to [run](Writer::run).
-    pub fn new(log: Arc<Log>) -> (Appender, Writer) {
+    /// Returns an appender for any [`Wal`], usually an `Arc<Log>`, and the writer that the caller has to [run](Writer::run).
+    pub fn new(log: impl Wal) -> (Appender, Writer) {
+        let log = Box::new(log);
         let (sender, requests) = mpsc::channel();
         (Appender { requests: sender }, Writer { log, requests })
     }
@@ -69,7 +75,7 @@ impl Appender {
     /// time share one sync. If the future is dropped, the batch may or may not be appended.
     ///
     /// # Errors
-    /// - The errors of [`Log::append_written`]. If the log or the disk [is full](Error::is_full), the
+    /// - The errors of [`Wal::append_written`]. If the log or the disk [is full](Error::is_full), the
     ///   batch is not in the log: repeat the call later.
     /// - [`Error::NotDurable`] if the batch is in the log, but the sync has failed.
     /// - [`Error::WriterGone`] if the writer was dropped or has panicked.

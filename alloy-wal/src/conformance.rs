@@ -55,7 +55,7 @@ pub fn small_options() -> Options {
     }
 }
 
-/// Tests every line of the contract.
+/// Tests every line of the contract but the eighth, which needs a disk that fails.
 ///
 /// # Errors
 /// An error of the log where the contract allows none. Panics if the contract is broken.
@@ -67,7 +67,8 @@ pub fn check(subject: &mut dyn Subject) -> Result<()> {
     line_5_read_returns_written_records_as_appended(subject)?;
     line_6_nothing_unacknowledged_is_dropped_but_by_a_limit(subject)?;
     line_7_acknowledging_is_idempotent_and_bounded(subject)?;
-    line_9_wakers_are_woken(subject)
+    line_9_wakers_are_woken(subject)?;
+    line_10_a_cursor_shows_the_lag(subject)
 }
 
 /// Returns a payload that identifies its record.
@@ -415,5 +416,22 @@ fn line_9_wakers_are_woken(subject: &mut dyn Subject) -> Result<()> {
             Poll::Ready(log.watermarks())
         );
     }
+    Ok(())
+}
+
+fn line_10_a_cursor_shows_the_lag(subject: &mut dyn Subject) -> Result<()> {
+    let log = subject.create(small_options())?;
+    let consumer = log.consumer("c", Start::Oldest)?;
+    let lag = || {
+        let cursor = log.cursor(consumer)?;
+        Result::Ok((cursor.lag_records, cursor.oldest_stamp_ms))
+    };
+    append(&*log, 5)?;
+    log.write()?;
+    assert_eq!(lag()?, (5, Some(1000)));
+    log.acknowledge(consumer, 2..4)?;
+    assert_eq!(lag()?, (3, Some(1000)));
+    log.acknowledge(consumer, 0..5)?;
+    assert_eq!(lag()?, (0, None));
     Ok(())
 }

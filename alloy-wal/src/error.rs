@@ -122,7 +122,8 @@ pub enum Error {
     Closed,
     /// [`Log::append_written`](crate::Log::append_written) could neither write the batch nor withdraw
     /// it, because another thread has called [`append`](crate::Wal::append) meanwhile. The batch is
-    /// staged. Do not append it again: repeat [`write`](crate::Wal::write).
+    /// staged. Do not append it again: repeat [`write`](crate::Wal::write). Other logs return this
+    /// whenever that write fails.
     #[error("the records {positions:?} are staged, and the next write repeats them: {source}")]
     StillStaged {
         /// The positions of the batch.

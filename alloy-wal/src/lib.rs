@@ -144,6 +144,7 @@
 //! | `memory.rs` | an implementation of the trait without a disk |
 //! | `storage.rs`, `storage/` | the interface to the disk, with system calls or memory mappings |
 //! | `faulty_storage.rs`, `conformance.rs` | feature `testing`: a disk with seeded faults, and tests of the contract |
+#![cfg_attr(docsrs, feature(doc_cfg))]
 #![warn(missing_debug_implementations)]
 #![cfg_attr(not(feature = "mmap"), forbid(unsafe_code))]
 #![cfg_attr(feature = "mmap", deny(unsafe_code))]

@@ -394,6 +394,10 @@ pub(crate) fn check_batch(batch: &[&[u8]], options: &Options) -> Result<usize> {
 }
 
 impl Wal for Log {
+    fn append_written(&self, batch: &[&[u8]], stamp_ms: u64) -> Result<Range<Position>> {
+        Log::append_written(self, batch, stamp_ms)
+    }
+
     fn append(&self, batch: &[&[u8]], stamp_ms: u64) -> Result<Range<Position>> {
         let batch_bytes = check_batch(batch, &self.options)?;
         let mut state = self.lock();

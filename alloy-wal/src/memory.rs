@@ -297,10 +297,6 @@ impl Wal for MemoryLog {
         })
     }
 
-    fn prepare(&self) -> Result<()> {
-        Ok(())
-    }
-
     fn stats(&self) -> Stats {
         let state = self.lock();
         Stats {

@@ -116,6 +116,18 @@ pub enum Start {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct ConsumerId(pub(crate) u32);
 
+impl ConsumerId {
+    /// Returns the handle with this number, for an implementation of [`Wal`].
+    pub const fn new(number: u32) -> ConsumerId {
+        ConsumerId(number)
+    }
+
+    /// Returns the number of the handle.
+    pub const fn number(self) -> u32 {
+        self.0
+    }
+}
+
 /// The progress of a consumer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Cursor {
@@ -207,6 +219,10 @@ pub struct Stats {
 /// 8. After a failed write or sync, either the log stays usable, or every later `append`, `write` and `sync` fails. No
 ///    record is called written or durable unless it is.
 /// 9. A waker given to `poll_watermarks` is woken when the watermarks differ from `seen`, and when the log fails.
+/// 10. A [`Cursor`] has the number of written records that its consumer has not acknowledged, and the stamp of the oldest.
+///
+/// To implement the trait in your crate, number the consumers with [`ConsumerId::new`], and report a failure of your storage
+/// as [`Error::Io`]. With the feature `testing`, `conformance::check` tests all lines but the eighth.
 pub trait Wal: Send + Sync + 'static {
     /// Stages the records as one batch (all or nothing after a crash) and returns their positions.
     /// `stamp_ms` is the caller's time, used for the age of records; the log stores it and never
@@ -217,8 +233,37 @@ pub trait Wal: Send + Sync + 'static {
     /// more bytes are unsynced than the options allow.
     ///
     /// After an error the records stay staged: repeat `write`, not `append`.
-    /// [`Log::append_written`](crate::Log::append_written) does both or neither.
+    /// [`append_written`](Wal::append_written) makes both calls.
     fn write(&self) -> Result<Watermarks>;
+
+    /// Appends the batch and writes it. If the log or the disk is full, the call frees the records that all consumers have
+    /// passed, and tries once more. [`Log::append_written`](crate::Log::append_written) also takes back a batch that it
+    /// cannot write.
+    ///
+    /// # Errors
+    /// The errors of [`append`](Wal::append) and [`write`](Wal::write). Only [`Error::StillStaged`] leaves the batch in the log.
+    fn append_written(&self, batch: &[&[u8]], stamp_ms: u64) -> Result<Range<Position>> {
+        let append = || {
+            // While older records cannot be written, no new ones are staged.
+            let watermarks = self.watermarks();
+            if watermarks.written < watermarks.staged {
+                self.write()?;
+            }
+            self.append(batch, stamp_ms)
+        };
+        let positions = match append() {
+            // At the time 0, no record is too old.
+            Err(error) if error.is_full() => self.release(0).and_then(|_| append()),
+            appended => appended,
+        }?;
+        match self.write() {
+            Ok(_) => Ok(positions),
+            Err(error) => Err(Error::StillStaged {
+                positions,
+                source: Box::new(error),
+            }),
+        }
+    }
 
     /// Writes all staged records and syncs them to the device. Concurrent callers share one sync.
     fn sync(&self) -> Result<Watermarks>;
@@ -313,14 +358,15 @@ pub trait Wal: Send + Sync + 'static {
 
     /// Prepares spare segments in advance. Call it now and then from a thread that may wait for the
     /// disk. After a failed write, [`Log`](crate::Log) also tests a spare, so `Ok` means that the disk takes data again.
-    fn prepare(&self) -> Result<()>;
+    fn prepare(&self) -> Result<()> {
+        Ok(())
+    }
 
     /// Returns counters and gauges.
     fn stats(&self) -> Stats;
 
     /// Returns a number that grows when the sync of a file or directory succeeds. One call can have several of these, so the
-    /// number tells a slow disk from one that hangs.
-    #[doc(hidden)]
+    /// number tells a slow disk from one that hangs. The default is [`Stats::syncs`].
     fn file_syncs(&self) -> u64 {
         self.stats().syncs
     }
@@ -332,6 +378,12 @@ impl<W: Wal + ?Sized> Wal for Arc<W> {
     }
     fn write(&self) -> Result<Watermarks> {
         (**self).write()
+    }
+    fn append_written(&self, batch: &[&[u8]], stamp_ms: u64) -> Result<Range<Position>> {
+        (**self).append_written(batch, stamp_ms)
+    }
+    fn wait_durable(&self, end: Position) -> Result<Watermarks> {
+        (**self).wait_durable(end)
     }
     fn sync(&self) -> Result<Watermarks> {
         (**self).sync()
