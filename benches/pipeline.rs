@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use alloy_cluster::delivery::{Directory, SinkOptions};
+use alloy_cluster::delivery::SinkOptions;
 use alloy_cluster::{Key, Outgoing, Output, Pipeline, StopSignal};
 use bytes::Bytes;
 use tokio::time::sleep;
@@ -29,7 +29,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         ("the defaults, with replay", SinkOptions::default(), true),
     ] {
         let folder = tempfile::tempdir()?;
-        let mut builder = Pipeline::builder("bench", folder.path());
+        let mut builder = Pipeline::builder("bench", folder.path()).with_copies();
         if replays {
             builder = builder.with_replay();
         }
@@ -41,7 +41,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-async fn measure(pipeline: Pipeline<Directory>) -> Result<f64, Box<dyn Error>> {
+async fn measure(pipeline: Pipeline) -> Result<f64, Box<dyn Error>> {
     let stored = Arc::new(AtomicU64::new(0));
     let sink = async |records: Vec<Outgoing>| {
         sleep(REQUEST_TIME).await;

@@ -128,7 +128,7 @@ fn start(
     let builder = match world.mode.as_str() {
         "positions" => builder.with_positions(),
         "replay" => builder.with_replay(),
-        "copies" => builder,
+        "copies" => builder.with_copies(),
         other => return Err(format!("{other} is none of positions, replay and copies").into()),
     };
     let items = (0..world.marks.len() as Key).map(|key| (key, key));

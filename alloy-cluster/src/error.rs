@@ -93,4 +93,16 @@ pub enum Error {
     /// A pipeline was given both keys for encryption and an existing node, which has its own settings.
     #[error("with_encryption cannot change the node of with_cluster: give the keys to that node")]
     EncryptionOfSharedNode,
+    /// A pipeline was not told how its records survive the death of a member. Nothing was opened. Choose a mode.
+    #[error(
+        "the pipeline has no mode: call with_positions or with_replay if its source can be read again, and otherwise with_copies, which was the default up to 0.6.0"
+    )]
+    NoMode,
+    /// A pipeline has a [list of members](crate::MemberList), and a choice that needs gossip. Nothing was opened.
+    #[error("with_members {reason}")]
+    #[non_exhaustive]
+    MemberList {
+        /// The choice that is wrong.
+        reason: &'static str,
+    },
 }

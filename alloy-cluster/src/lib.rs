@@ -1,9 +1,10 @@
-//! Runs a job for each key on one member of a cluster, and delivers the job's records in order when members fail.
+//! Shares keys among the members of a cluster, runs a job for each, and delivers its records in order when members fail.
 //!
 #![doc = include_str!("../README.md")]
 //!
 //! This page lists the items that these programs and the guide need. The modules have the lower layers, and the types that
 //! programs rarely name.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 #![warn(missing_debug_implementations)]
 #![forbid(unsafe_code)]
 
@@ -39,9 +40,10 @@ pub mod timeouts;
 pub use bytes::Bytes;
 pub use error::Error;
 #[doc(inline)]
-pub use membership::{ClusterEvent, Member, Membership, Node, NodeName, Phase, View};
+pub use membership::{ClusterEvent, Member, MemberList, Membership, Node, NodeName, Phase, View};
 #[doc(inline)]
 pub use ownership::{Key, Rank, Rendezvous, Ring, Sharder, StableKey};
+pub use sharding::{KeyChange, OwnedKeys};
 #[doc(inline)]
 pub use {jobs::StateFolder, network::KeyRing};
 

@@ -59,6 +59,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let pipeline = Pipeline::builder("sources", folder)
         .with_node(name.as_str(), listen.parse()?)
         .with_join(join.split(','))
+        .with_copies()
         .build(sources)
         .await?;
     tokio::spawn(

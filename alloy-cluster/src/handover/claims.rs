@@ -188,8 +188,11 @@ impl Handover {
     /// claims it.
     fn misplace(&mut self, now: Instant, key: Key, owner: Option<NodeName>) {
         let early = self.table.take_early_claim(key);
-        if early.is_some() && early == owner {
-            return self.table.stop(now, key, early);
+        if let Some(claimant) = early.filter(|name| owner.as_ref() == Some(name)) {
+            self.yield_to(now, key, &claimant);
+            if !self.table.is_running(key) {
+                return;
+            }
         }
         self.table.set_misplaced(key, Some(now));
         if let Some(owner) = owner {
@@ -435,7 +438,7 @@ impl Handover {
             return self.answer(from, key, self.idle_answer(from, key));
         };
         if self.table.is_running(key) && entry.is_due_to(from) {
-            self.table.stop(now, key, Some(from.clone()));
+            self.yield_to(now, key, from);
         } else {
             self.table.note_claim(key, from);
         }
@@ -478,6 +481,7 @@ impl Handover {
         if kind != AnswerKind::Wait {
             self.consents.note(key, from);
         }
+        self.note_reached(key, from);
         self.catch_up(now, key);
         self.table.accept(now, from, answer, self.restart.history());
         let lacks_state = self.table.are_states_saved() && !self.table.has_state(key);

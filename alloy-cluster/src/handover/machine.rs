@@ -67,6 +67,8 @@ pub struct Handover {
     /// The keys that other members have offered, until the caller polls them.
     asked: BTreeSet<Key>,
     messages_refused: u64,
+    /// False if the keys start without the saved states of members that are out of reach.
+    pub(crate) waits_for_absent: bool,
     #[cfg(feature = "testing")]
     pub(super) checks: super::invariants::Checks,
     /// True if the balancer never splits the keys of an affinity. Otherwise it does so as a last resort.
@@ -102,10 +104,33 @@ impl Handover {
             costs: Costs::default(),
             asked: BTreeSet::new(),
             messages_refused: 0,
+            waits_for_absent: true,
             #[cfg(feature = "testing")]
             checks: super::invariants::Checks::default(),
             keeps_affinities: false,
         }
+    }
+
+    /// Replaces the sharder, before the first view.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn set_sharder(&mut self, sharder: Arc<dyn Sharder>) {
+        self.members.set_hashes(Rules::of(&*sharder, &self.options));
+        self.placer.set_sharder(sharder);
+    }
+
+    /// Replaces the options, before the first view.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn set_options(&mut self, options: HandoverOptions) {
+        self.members
+            .set_hashes(Rules::of(self.placer.sharder(), &options));
+        self.table
+            .set_replicate_interval(options.replicate_interval);
+        self.options = options;
+    }
+
+    #[cfg(feature = "tokio")]
+    pub(crate) fn sharder(&self) -> &dyn Sharder {
+        self.placer.sharder()
     }
 
     /// Sets the mode of the pipeline, which the members compare with their rules.
@@ -365,6 +390,9 @@ impl Handover {
 
     /// Adds members from before the restart, for a caller that reads them together with its states.
     pub(crate) fn expect_members(&mut self, now: Instant, before: &Hint) {
+        if !self.waits_for_absent {
+            return;
+        }
         self.restart.continue_waits(now, before);
         let names = before.members().iter().map(|(name, _)| name.clone());
         if let Some(wait) = self.restart.expect(now, names.collect(), &self.members) {
@@ -391,7 +419,9 @@ impl Handover {
     /// found nobody at its addresses to join: it may be a new member that has started before those with saved states.
     /// The call has an effect only soon after [`expect_saved_states`](Handover::expect_saved_states).
     pub fn wait_if_alone(&mut self, now: Instant, patience: Duration) {
-        self.restart.wait_if_alone(now, patience, &self.members);
+        if self.waits_for_absent {
+            self.restart.wait_if_alone(now, patience, &self.members);
+        }
     }
 
     /// Returns the members from before a restart for which the keys of this node wait.
@@ -572,6 +602,16 @@ impl Handover {
                     }
                 }
             }
+            Message::Leads(keys) => {
+                for (key, size) in keys {
+                    self.handle_leads(now, from, key, size);
+                }
+            }
+            Message::CanLead(keys) => {
+                for key in keys {
+                    self.handle_can_lead(now, from, key);
+                }
+            }
             Message::Replicate { batch, copies } => self.handle_copies(now, from, batch, copies),
             Message::Replicated { batch } => self.table.handle_replicated(from, batch),
             Message::Taken(keys) => {
@@ -585,7 +625,8 @@ impl Handover {
                 }
             }
             Message::Rules(rules) => self.members.handle_rules(from, rules, &mut self.queue),
-            Message::Expected(names) => {
+            Message::Expected(mut names) => {
+                names.retain(|_| self.waits_for_absent);
                 let wait = self.restart.expire(now, &self.members);
                 self.follow_wait(now, wait);
                 match self.restart.expect(now, names, &self.members) {

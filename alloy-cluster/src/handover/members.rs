@@ -24,6 +24,8 @@ pub(super) struct Members {
     other_rules: BTreeMap<NodeName, Rules>,
     /// The members that have claimed keys, although the view still has them as joining.
     joining_claimants: BTreeSet<NodeName>,
+    /// The members whose last rules say that they answer leaders.
+    answering_leaders: BTreeSet<NodeName>,
     reports: VecDeque<ClusterEvent>,
     interrupted_at: Option<Instant>,
     /// The time until which this node claims no keys after an interruption.
@@ -45,6 +47,7 @@ impl Members {
             rules,
             other_rules: BTreeMap::new(),
             joining_claimants: BTreeSet::new(),
+            answering_leaders: BTreeSet::new(),
             reports: VecDeque::new(),
             interrupted_at: None,
             recovered_at: None,
@@ -103,6 +106,8 @@ impl Members {
         }
         self.other_rules
             .retain(|name, _| view.member(name).is_some() && !restarted.contains(name));
+        self.answering_leaders
+            .retain(|name| view.member(name).is_some() && !restarted.contains(name));
         self.joining_claimants
             .retain(|name| is_joining(view, name) && !restarted.contains(name));
         Some(ViewChange {
@@ -150,7 +155,25 @@ impl Members {
         self.rules.mode = mode;
     }
 
+    /// Replaces the hashes of the sharder and the options.
+    #[cfg(feature = "tokio")]
+    pub(super) fn set_hashes(&mut self, rules: Rules) {
+        (self.rules.sharder, self.rules.options) = (rules.sharder, rules.options);
+    }
+
+    #[cfg(any(feature = "tokio", feature = "testing"))]
+    pub(super) fn answer_leaders(&mut self) {
+        self.rules.answers_leaders = true;
+    }
+
+    pub(super) fn answers_leaders(&self, name: &NodeName) -> bool {
+        self.answering_leaders.contains(name)
+    }
+
     pub(super) fn handle_rules(&mut self, from: &NodeName, theirs: Rules, queue: &mut SendQueue) {
+        if theirs.answers_leaders {
+            self.answering_leaders.insert(from.clone());
+        }
         if theirs.agree_with(self.rules) {
             self.other_rules.remove(from);
         } else if self.other_rules.insert(from.clone(), theirs) != Some(theirs)

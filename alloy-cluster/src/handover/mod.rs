@@ -27,7 +27,7 @@
 //! | `types.rs` | options, events, origins, versions, status |
 //! | `machine.rs` | [`Handover`]: the functions that the caller uses |
 //! | `claims.rs` | how a key changes its owner: who is asked, who answers what, when to start without an answer |
-//! | `consent.rs` | whether all members have answered for a key, which a leader has to know |
+//! | `consent.rs` | whether all members have answered for a key, which a leader has to know; when a leader yields |
 //! | `steps.rs` | the limits of one call's work and of the open claims |
 //! | `driver.rs` | connects the handovers of a member with its cluster and the clock; the only file that uses the network |
 //! | `send_queue.rs` | the waiting messages for each peer, combined into large ones |
@@ -67,6 +67,7 @@ mod wire;
 
 pub use machine::Handover;
 pub use placement::Placement;
+#[cfg_attr(not(feature = "testing"), allow(unreachable_pub, unused_imports))]
 pub use steps::StepLimits;
 pub use types::{
     ATTACHMENT_BYTES_MAX, Activity, Event, HandoverOptions, HandoverStats, KeyProblem,

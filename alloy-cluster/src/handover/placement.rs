@@ -124,6 +124,11 @@ impl Placer {
         &*self.sharder
     }
 
+    #[cfg(feature = "tokio")]
+    pub(super) fn set_sharder(&mut self, sharder: Arc<dyn Sharder>) {
+        self.sharder = sharder;
+    }
+
     pub(super) fn overrides(&self) -> &Overrides {
         &self.overrides
     }

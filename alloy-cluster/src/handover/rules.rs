@@ -22,6 +22,9 @@ pub(super) struct Rules {
     pub(super) options: u64,
     /// The mode of a pipeline. It is 0 for other handovers, and up to version 0.5.0.
     pub(super) mode: u8,
+    /// True if the member tells a leader when it [can lead](super::consent). Workers do so from version 0.7.0 on. Members may
+    /// differ in this.
+    pub(super) answers_leaders: bool,
 }
 
 impl Rules {
@@ -30,6 +33,7 @@ impl Rules {
             sharder: hash_of_ranks(sharder),
             options: hash_of_options(options),
             mode: 0,
+            answers_leaders: false,
         }
     }
 
@@ -130,6 +134,7 @@ mod tests {
             sharder: 10_797_011_991_075_648_073,
             options: 3_244_421_341_483_603_138,
             mode: 0,
+            answers_leaders: false,
         };
         assert_eq!(rules, released);
         let in_mode = |mode| Rules { mode, ..rules };

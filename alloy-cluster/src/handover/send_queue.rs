@@ -29,6 +29,8 @@ struct Waiting {
     acting: BTreeSet<Key>,
     offers: BTreeSet<Key>,
     taken: BTreeSet<Key>,
+    leads: BTreeMap<Key, u32>,
+    can_lead: BTreeSet<Key>,
     answers: BTreeMap<Key, (AnswerKind, Option<StateCopy>)>,
     messages: Vec<Message>,
     /// True if the rules precede the waiting claims already.
@@ -59,6 +61,14 @@ impl SendQueue {
 
     pub(super) fn taken(&mut self, to: &NodeName, key: Key) {
         self.waiting(to).taken.insert(key);
+    }
+
+    pub(super) fn leads(&mut self, to: &NodeName, key: Key, size: u32) {
+        self.waiting(to).leads.insert(key, size);
+    }
+
+    pub(super) fn can_lead(&mut self, to: &NodeName, key: Key) {
+        self.waiting(to).can_lead.insert(key);
     }
 
     /// Queues an answer. A newer answer for the same key replaces the older one. But if a claim
@@ -157,6 +167,13 @@ impl Waiting {
         }
         if !self.taken.is_empty() {
             return Some(Message::Taken(take_some(&mut self.taken)));
+        }
+        if !self.leads.is_empty() {
+            let some = std::iter::from_fn(|| self.leads.pop_first());
+            return Some(Message::Leads(some.take(MESSAGE_BYTES / 12).collect()));
+        }
+        if !self.can_lead.is_empty() {
+            return Some(Message::CanLead(take_some(&mut self.can_lead)));
         }
         if !self.claims.is_empty() {
             return Some(Message::Claim(take_some(&mut self.claims)));

@@ -190,6 +190,12 @@ impl Table {
         self.unsaved = Some(BTreeSet::new());
     }
 
+    /// Sets the interval of copies, before any key has started.
+    #[cfg(feature = "tokio")]
+    pub(super) fn set_replicate_interval(&mut self, interval: Duration) {
+        self.replicas = Replicas::new(interval);
+    }
+
     pub(super) fn prefer_handed_states(&mut self) {
         self.prefers_handed_states = true;
     }
@@ -304,6 +310,16 @@ impl Table {
     pub(super) fn claim(&mut self, now: Instant, key: Key, mut claim: Claim) {
         claim.attachment = self.claim_mut(key).and_then(|old| old.attachment.take());
         self.set_role(now, key, Role::Claiming(Box::new(claim)));
+    }
+
+    /// Lets the times of a key's claim begin again, if it has one.
+    pub(super) fn renew_claim(&mut self, now: Instant, key: Key, options: &HandoverOptions) {
+        let entry = known(&mut self.entries, key);
+        if let Role::Claiming(claim) = &mut entry.role {
+            claim.deadline = now + options.claim_timeout;
+            claim.give_up = now + options.claim_patience;
+            entry.since = now;
+        }
     }
 
     /// Ends a claim without starting the key.

@@ -8,7 +8,7 @@
 //!   3 replicate         | batch (u64) | key | copy ...
 //!   4 replicated        | batch (u64) |
 //!   5 offer, 6 taken    | key (u64) ...
-//!   7 rules             | hash of the sharder (u64) | hash of the options (u64) | mode of a pipeline, if any |
+//!   7 rules             | hash of the sharder (u64) | hash of the options (u64) | mode of a pipeline | 1 if it answers `leads` |
 //!   8 expected          | name (text) ...
 //!   9 established       |
 //!  10 summary           | 0 answer, 1 question | 0 able, 1 failing, 2 unable, 3 retired | digests of keys, zones, your pins, setting (u64) |
@@ -16,11 +16,14 @@
 //!  12 keys              | the asker's digest (u64) | digest (u64) | one bit for each bucket (u128) | key (u64) ...
 //!  13 pins              | key (u64) | term (u32) ...
 //!  14 attachment        | key (u64) | bytes |
+//!  15 leads             | key (u64) | size of the cluster (u32) ...
+//!  16 can lead          | key (u64) ...
 //! copy: | 0 none | or | 1 | term (u64) | sequence (u64) | writer (text) | 0 | or ... | 1 | length (u32) | state |
 //! ```
 //! Messages of other kinds are skipped. Members of version 1 (`membership/wire/versions.rs`) know the kinds 0 to 5, those of
 //! version 2 the kinds 0 to 7. The answer `saved` is sent only to members of version 3. Those know the kinds
-//! 0 to 12, and their summaries have only the first digest. The setting is missing up to 0.5.0, and from a member without the group.
+//! 0 to 12, and their summaries have only the first digest. The setting is missing up to 0.5.0, and from a member without the group. Zeros at the end of the
+//! rules are left out.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
@@ -80,6 +83,10 @@ pub(super) enum Message {
     Pins(Terms),
     /// The rest of the state in the sender's next answer for this key.
     Attachment { key: Key, bytes: Bytes },
+    /// The sender leads these keys, each in a cluster of that size, and stops only if the receiver can lead them.
+    Leads(Vec<(Key, u32)>),
+    /// The sender reaches all members, so it can lead these keys.
+    CanLead(Vec<Key>),
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -172,10 +179,20 @@ impl Message {
                 out.put_u8(7);
                 out.put_u64_le(rules.sharder);
                 out.put_u64_le(rules.options);
-                if rules.mode != 0 {
+                if rules.answers_leaders {
+                    out.put_slice(&[rules.mode, 1]);
+                } else if rules.mode != 0 {
                     out.put_u8(rules.mode);
                 }
             }
+            Message::Leads(keys) => {
+                out.put_u8(15);
+                for (key, size) in keys {
+                    out.put_u64_le(*key);
+                    out.put_u32_le(*size);
+                }
+            }
+            Message::CanLead(keys) => put_keys(&mut out, 16, keys),
             Message::Expected(names) => {
                 out.put_u8(8);
                 names
@@ -252,6 +269,7 @@ impl Message {
                 sharder: take_u64(&mut bytes)?,
                 options: take_u64(&mut bytes)?,
                 mode: bytes.first().copied().unwrap_or(0),
+                answers_leaders: bytes.get(1) == Some(&1),
             })),
             8 => {
                 let mut names = Vec::new();
@@ -285,6 +303,14 @@ impl Message {
                 key: take_u64(&mut bytes)?,
                 bytes: Bytes::copy_from_slice(bytes),
             }),
+            15 => {
+                let mut keys = Vec::new();
+                while bytes.has_remaining() {
+                    keys.push((take_u64(&mut bytes)?, take_u32(&mut bytes)?));
+                }
+                Ok(Message::Leads(keys))
+            }
+            16 => Ok(Message::CanLead(take_keys(bytes)?)),
             _ => Err(CodecError::Unknown),
         }
     }
@@ -522,7 +548,16 @@ mod tests {
                 sharder: 5,
                 options: 6,
                 mode: 2,
+                answers_leaders: false,
             }),
+            Message::Rules(Rules {
+                sharder: 5,
+                options: 6,
+                mode: 0,
+                answers_leaders: true,
+            }),
+            Message::Leads(vec![(7, 3), (8, 5)]),
+            Message::CanLead(vec![7]),
             Message::Answer(vec![
                 answer(AnswerKind::Idle, None),
                 answer(AnswerKind::Stopped, Some(copy.clone())),

@@ -90,7 +90,7 @@ impl Solo {
         });
     }
 
-    fn replace(&self, next: impl FnOnce(&[Member]) -> Vec<Member>) {
+    pub(super) fn replace(&self, next: impl FnOnce(&[Member]) -> Vec<Member>) {
         let mut state = self.state();
         let members = next(state.view.members());
         if state.view.members() == members {

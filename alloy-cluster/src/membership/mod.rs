@@ -13,6 +13,7 @@
 // | `node.rs` | the identity of a member |
 // | `view.rs` | the members, as one node sees them at one moment |
 // | `interface.rs` | the trait `Membership`, and a cluster of one |
+// | `list.rs` | members from a list of the program |
 // | `config.rs` | the times of the failure detector |
 // | `contact.rs` | whether a node is starting, connected, stalled or cut off |
 // | `lease.rs` | what a node knows about its own stalls and its contact with the others |
@@ -26,6 +27,7 @@ mod event;
 pub(crate) mod hint;
 mod interface;
 mod lease;
+mod list;
 pub(crate) mod net;
 pub(crate) mod node;
 mod problem;
@@ -40,6 +42,7 @@ pub use self::event::ClusterEvent;
 pub use self::hint::Hint;
 pub use self::interface::{Membership, Solo};
 pub use self::lease::Lease;
+pub use self::list::MemberList;
 pub use self::node::{Node, NodeName};
 pub use self::problem::{PeerProblem, ProblemKind};
 pub use self::swim::{Refused, Swim, SwimConfig, SwimStats};

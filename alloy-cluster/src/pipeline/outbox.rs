@@ -32,6 +32,7 @@ use std::time::{Duration, Instant};
 use alloy_wal::{Limit, Position};
 use bytes::Bytes;
 
+#[cfg_attr(not(feature = "testing"), allow(unreachable_pub))]
 pub use self::checkpoint::Checkpoint;
 use self::departure::Departure;
 pub use self::folder::{Directory, LogFolder, Place};
@@ -46,6 +47,7 @@ use self::record::{Header, Kind};
 pub use self::reply::{KeyResult, Reply};
 use self::requests::{Parts, Requests};
 pub use self::requests::{Request, SinkOptions};
+#[cfg_attr(not(feature = "testing"), allow(unreachable_pub))]
 pub use self::sources::Recovery;
 use self::sources::Sources;
 use self::unknown::UnknownKeys;
@@ -79,9 +81,17 @@ pub struct Outbox {
     departure: Departure,
     /// The time at which the own log has last refused records, and the position up to which it was free then.
     refusal: Option<(Instant, Position)>,
-    is_unwritable: bool,
+    /// The failure of the own log, while it cannot write its records.
+    unwritable: Option<Unwritable>,
     freed_at: Instant,
     has_probes: bool,
+}
+
+/// The time at which writes have begun to fail, and the last error.
+struct Unwritable {
+    since: Instant,
+    lasted: Duration,
+    error: alloy_wal::Error,
 }
 
 impl std::fmt::Debug for Outbox {
@@ -154,7 +164,7 @@ impl Outbox {
             progress: KeyProgress::default(),
             departure: Departure::Staying,
             refusal: None,
-            is_unwritable: false,
+            unwritable: None,
             freed_at: now,
             has_probes: true,
         })
@@ -211,7 +221,7 @@ impl Outbox {
             return;
         }
         let watermarks = self.own.wal.watermarks();
-        let end = if self.is_unwritable {
+        let end = if self.unwritable.is_some() {
             watermarks.written
         } else {
             watermarks.staged
@@ -251,7 +261,7 @@ impl Outbox {
     /// [`Handover::report_failure`](crate::Handover::report_failure) or
     /// [`report_success`](crate::Handover::report_success) about once a second.
     pub fn is_failing(&self) -> bool {
-        self.is_unwritable || self.refusal.is_some() || self.dispatcher.inability().is_some()
+        self.unwritable.is_some() || self.refusal.is_some() || self.dispatcher.inability().is_some()
     }
 
     /// Returns the number of undelivered records that were found damaged, or that a limit has dropped.
@@ -262,7 +272,7 @@ impl Outbox {
     /// Returns the state of delivery, without the number of owned keys.
     pub fn status(&self) -> DeliveryStatus {
         let counts = self.requests.counts();
-        DeliveryStatus {
+        let mut status = DeliveryStatus {
             stored_records: counts.stored,
             refused_records: counts.refused,
             late_records: counts.late,
@@ -273,20 +283,27 @@ impl Outbox {
             failing_keys: Vec::from_iter(BTreeSet::from_iter(self.requests.failing_keys())),
             last_error: self.requests.last_error.clone(),
             ..self.dispatcher.status()
+        };
+        if let Some(unwritable) = &self.unwritable {
+            // The log's cursor counts only written records.
+            let watermarks = self.own.wal.watermarks();
+            status.backlog_records += watermarks.staged - watermarks.written;
+            status.backlog_age = status.backlog_age.max(unwritable.lasted);
+            status.last_error = self.write_error();
         }
+        status
     }
 
     /// Writes what is appended, and does all work that is due. Call it after inputs, and at the dispatcher's
     /// [deadline](Dispatcher::poll_deadline).
     pub fn advance(&mut self, now: Instant) {
         let watermarks = self.own.wal.watermarks();
-        self.is_unwritable =
-            watermarks.written < watermarks.staged && self.own.wal.write().is_err();
+        self.write(now);
         self.refusal.take_if(|(at, released)| {
             watermarks.released > *released || now >= *at + REFUSAL_MEMORY
         });
         let progress = Progress {
-            is_unwritable: self.is_unwritable,
+            is_unwritable: self.unwritable.is_some(),
             ..self.requests.progress()
         };
         self.dispatcher.set_progress(now, progress);
@@ -343,6 +360,12 @@ impl Outbox {
     /// Sets the size and the number of requests.
     pub fn set_sink_options(&mut self, options: SinkOptions) {
         self.requests.options = options;
+    }
+
+    /// Sends no request without records, which a sink would report as stored without asking its destination.
+    pub fn turn_off_probes(&mut self) {
+        self.has_probes = false;
+        self.dispatcher.do_without_probes();
     }
 
     /// Returns true if a key that has started without a state may be read from its beginning. Ask again
@@ -424,11 +447,6 @@ impl Outbox {
 
 #[cfg(feature = "tokio")]
 impl Outbox {
-    /// Sends no request without records, which a sink would report as stored without asking its destination.
-    pub(super) fn turn_off_probes(&mut self) {
-        self.has_probes = false;
-    }
-
     /// Returns the sequences of the records that the next start of the key would read again, while it runs.
     pub(super) fn undelivered(&self, key: Key) -> Option<std::ops::Range<u64>> {
         self.sources.undelivered(key)
@@ -464,6 +482,29 @@ impl Outbox {
 }
 
 impl Outbox {
+    /// Returns the reason why the own log cannot write its records, while that lasts.
+    pub(super) fn write_error(&self) -> Option<String> {
+        let error = &self.unwritable.as_ref()?.error;
+        Some(format!("the log cannot be written: {error}"))
+    }
+
+    /// Writes the appended records, and notes a failure.
+    fn write(&mut self, now: Instant) {
+        let watermarks = self.own.wal.watermarks();
+        let since = self.unwritable.take().map_or(now, |last| last.since);
+        if watermarks.written < watermarks.staged
+            && let Err(error) = self.own.wal.write()
+        {
+            let lasted = now - since;
+            self.unwritable = Some(Unwritable {
+                since,
+                lasted,
+                error,
+            });
+            self.requests.last_error = self.write_error();
+        }
+    }
+
     fn split(&mut self, now: Instant) -> (&mut Requests, Parts<'_>) {
         let parts = Parts {
             now,
@@ -482,11 +523,8 @@ impl Outbox {
         positions: &[u64],
     ) -> alloy_wal::Result<Position> {
         let wal = &self.own.wal;
-        if self.is_unwritable {
-            return Err(alloy_wal::Error::Full {
-                limit: Limit::Disk,
-                bytes: wal.stats().disk_bytes,
-            });
+        if let Some(unwritable) = &self.unwritable {
+            return Err(copy_of(&unwritable.error));
         }
         let mut encoded = Vec::with_capacity(records.len());
         for (index, content) in records.iter().enumerate() {
@@ -554,6 +592,31 @@ impl Outbox {
             Action::Save(state) => dispatcher.handle_saved(self.logs.folder.save(&state).is_ok()),
         }
         true
+    }
+}
+
+/// Returns the error of a write once more, for an append that is refused because of it.
+fn copy_of(error: &alloy_wal::Error) -> alloy_wal::Error {
+    let (operation, name, source) = match error {
+        alloy_wal::Error::Io {
+            operation,
+            name,
+            source,
+        } => (
+            *operation,
+            name.clone(),
+            io::Error::new(source.kind(), source.to_string()),
+        ),
+        _ => (
+            "write",
+            "the log".to_owned(),
+            io::Error::other(error.to_string()),
+        ),
+    };
+    alloy_wal::Error::Io {
+        operation,
+        name,
+        source,
     }
 }
 

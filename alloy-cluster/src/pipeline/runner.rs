@@ -27,7 +27,7 @@ use tokio::time::{sleep, timeout};
 pub use self::builder::PipelineBuilder;
 use self::driver::{COMMANDS_MAX, Driver};
 pub use self::output::{AppendError, Output};
-use super::outbox::{LogFolder, Outbox, Outgoing, Recovery, Reply, SinkOptions};
+use super::outbox::{Directory, Outbox, Outgoing, Recovery, Reply, SinkOptions};
 use super::worker::{
     BACKLOGS, Departure, StopSignal, Worker, WorkerHandle, with_text, without_error,
 };
@@ -49,7 +49,7 @@ const QUEUE_MAX: usize = 1024;
 /// Begin with [`Pipeline::builder`]. Records wait in a write-ahead log until the sink has taken them, and a job appends them
 /// with their positions in the source, or together with its progress.
 ///
-/// | event | by default | with [positions](PipelineBuilder::with_positions) or [replay](PipelineBuilder::with_replay) |
+/// | event | with [copies](PipelineBuilder::with_copies) | with [positions](PipelineBuilder::with_positions) or [replay](PipelineBuilder::with_replay) |
 /// | --- | --- | --- |
 /// | members join, leave or restart | nothing is lost or repeated | the same |
 /// | a member dies, also with its disk | another member delivers its copy of the backlog. The job repeats its last second | the job goes on after the last delivered record |
@@ -57,7 +57,7 @@ const QUEUE_MAX: usize = 1024;
 /// | the network is split | both sides run the job, and records can come twice or [late](DeliveryStatus::late_records) | records can come twice |
 ///
 /// A sink with transactions stores each record exactly once if it skips the [positions](Outgoing::position) up to the highest
-/// one that it has. The [crate's first program](crate#a-pipeline) has positions. Records without them are told apart by their
+/// one that it has. The [crate's pipeline](crate#a-pipeline) has positions. Records without them are told apart by their
 /// [epoch](Outgoing::epoch) and [sequence](Outgoing::sequence).
 ///
 /// ```
@@ -91,32 +91,32 @@ const QUEUE_MAX: usize = 1024;
 /// # Ok(())
 /// # }
 /// ```
-pub struct Pipeline<F, T = Key> {
+pub struct Pipeline<T = Key> {
     /// The driver of the node, if the builder has bound it. The lock only lets threads share a pipeline.
     node: Mutex<Option<Box<crate::membership::net::Driver>>>,
-    numbering: Option<Numbering>,
+    mode: Mode,
     sink_options: SinkOptions,
     worker: Worker<T>,
-    folder: F,
+    folder: Directory,
     options: DeliveryOptions,
     patience: Duration,
     status: watch::Sender<DeliveryStatus>,
 }
 
-/// The settings of a pipeline whose records are numbered.
+/// The way in which the jobs of a pipeline find their places in their sources.
 #[derive(Debug, Clone, Copy)]
-struct Numbering {
+struct Mode {
     recovery: Recovery,
     starts_unknown_keys: bool,
 }
 
-impl Numbering {
+impl Mode {
     fn replays(self) -> bool {
         self.recovery != Recovery::Copy
     }
 }
 
-impl<F, T> std::fmt::Debug for Pipeline<F, T> {
+impl<T> std::fmt::Debug for Pipeline<T> {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(formatter, "Pipeline({:?})", self.worker)
     }
@@ -136,21 +136,13 @@ pub struct Ending {
     pub records_lost: u64,
 }
 
-impl<F: LogFolder, T: Clone + Send + 'static> Pipeline<F, T> {
-    /// Joins your own worker with the logs in a folder. Prefer [`Pipeline::builder`]: this pipeline keeps its progress over a
-    /// restart only if the worker has a store, takes unknown progress for a new key, and numbers no records. Its sink gets one
-    /// request at a time, and an empty one asks whether the destination answers.
-    pub fn new(worker: Worker<T>, folder: F) -> Self {
-        Pipeline {
-            node: Mutex::default(),
-            numbering: None,
-            sink_options: SinkOptions::one_at_a_time(),
-            worker,
-            folder,
-            options: DeliveryOptions::default(),
-            patience: Duration::from_secs(15),
-            status: watch::Sender::default(),
-        }
+impl<T: Clone + Send + 'static> Pipeline<T> {
+    /// Changes the settings of the worker that runs the jobs, such as the [zones](Worker::with_zones) of its keys or its
+    /// [store](Worker::with_store). `change` has to return the worker that it gets.
+    #[must_use]
+    pub fn with_worker(self, change: impl FnOnce(Worker<T>) -> Worker<T>) -> Self {
+        let worker = change(self.worker);
+        Pipeline { worker, ..self }
     }
 
     /// Sets the options.
@@ -195,7 +187,7 @@ impl<F: LogFolder, T: Clone + Send + 'static> Pipeline<F, T> {
     ///
     /// `sink` gets the records of [several requests](SinkOptions) at the same time, but those of one key only after the
     /// earlier ones. It returns a [`Reply`], a `Result` or a `bool`, and a panic is a retry. It must not block its thread.
-    /// A key that keeps failing is retried apart from the others. Without replay or positions, they go on until it has
+    /// A key that keeps failing is retried apart from the others. With copies, they go on until it has
     /// 262,144 records or the log is full.
     ///
     /// # Errors
@@ -217,7 +209,7 @@ impl<F: LogFolder, T: Clone + Send + 'static> Pipeline<F, T> {
 
     /// Runs jobs that return a `Result`, as [`run`](Pipeline::run) does. After an error, a job starts again once its
     /// records are delivered or given up, after the [pause of a worker](Worker). The error shows in [`DeliveryStatus::last_error`] and in the node's events, unless
-    /// the job was told to stop. If all jobs of this member keep failing while other members deliver, its keys move to those.
+    /// the job was told to stop. If all jobs of this member keep failing, its keys move to members that show no fault.
     ///
     /// # Errors
     /// Those of [`run`](Pipeline::run).
@@ -232,7 +224,7 @@ impl<F: LogFolder, T: Clone + Send + 'static> Pipeline<F, T> {
     {
         let Pipeline {
             worker,
-            numbering,
+            mode,
             sink_options,
             ..
         } = self;
@@ -246,9 +238,7 @@ impl<F: LogFolder, T: Clone + Send + 'static> Pipeline<F, T> {
         let outbox = driver::blocking(open).await;
         let mut outbox = outbox.map_err(|source| Error::Logs { source })?;
         outbox.set_sink_options(sink_options);
-        if numbering.is_some() {
-            outbox.turn_off_probes();
-        }
+        outbox.turn_off_probes();
         // The node has a task of its own, so that it answers while the sink computes. It ends with this future.
         let mut tasks = JoinSet::new();
         if let Some(node) = self.node.into_inner().expect("it is never locked") {
@@ -262,7 +252,7 @@ impl<F: LogFolder, T: Clone + Send + 'static> Pipeline<F, T> {
         let driver = Driver {
             cluster: cluster.clone(),
             channel: format!("{name}{BACKLOGS}"),
-            numbering,
+            mode,
             commands: queue,
             messages,
             calls,
@@ -272,8 +262,7 @@ impl<F: LogFolder, T: Clone + Send + 'static> Pipeline<F, T> {
         let job = Arc::new(job);
         let job_commands = commands.clone();
         let undelivered_max = (sink_options.request_records.get() as u64).saturating_mul(2);
-        let has_positions =
-            numbering.is_some_and(|numbering| numbering.recovery == Recovery::Positions);
+        let has_positions = mode.recovery == Recovery::Positions;
         let work = move |item, state, stop: StopSignal| {
             let output = Output::new(
                 state,
@@ -290,7 +279,7 @@ impl<F: LogFolder, T: Clone + Send + 'static> Pipeline<F, T> {
                         .await
                         .err();
                     error.take_if(|_| stop.is_requested());
-                    if error.is_none() && numbering.is_some_and(Numbering::replays) {
+                    if error.is_none() && mode.replays() {
                         // The records of a job that has returned are sent only as long as its key is here.
                         stop.requested().await;
                     }
@@ -303,7 +292,8 @@ impl<F: LogFolder, T: Clone + Send + 'static> Pipeline<F, T> {
         let leaving = async { last = driver::leave(&commands, self.patience).await };
         let departure = tokio::select! {
             departure = worker.run_then(work, until, leaving) => departure?,
-            never = driver.run(outbox, handle) => match never {},
+            never = driver.run(outbox, handle.clone()) => match never {},
+            never = handle.follow_list() => match never {},
             never = driver::keep_syncing(syncer) => match never {},
             never = calls::run(sink, sink_options.timeout, new_calls, new_replies) => match never {},
         };

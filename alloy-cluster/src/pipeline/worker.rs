@@ -20,12 +20,11 @@ mod saver;
 mod session;
 mod shared;
 
-use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::io;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::sync::{Notify, mpsc};
 use tokio::time::timeout;
@@ -49,7 +48,7 @@ use crate::handover::store::StateStore;
 use crate::handover::{Handover, HandoverOptions};
 use crate::membership::net::{Cluster, Incoming};
 use crate::membership::{Hint, Membership};
-use crate::sharding::{Key, Rendezvous};
+use crate::sharding::{Key, Sharder};
 use crate::timeouts::NEVER;
 
 /// The longest time for the last save.
@@ -72,7 +71,7 @@ const LAST_SAVE_MAX: Duration = Duration::from_secs(10);
 /// [`WorkerHandle::job_stats`]. A member may have several workers with different names.
 ///
 /// ```
-/// use alloy_cluster::{ClusterConfig, Departure, Key, KeyState, LinkListen, Node, StopSignal, Worker, bind};
+/// use alloy_cluster::{Cluster, ClusterConfig, Departure, Key, KeyState, Node, StopSignal, Worker};
 /// use std::time::Duration;
 ///
 /// /// Counts for ever, wherever it runs.
@@ -89,7 +88,7 @@ const LAST_SAVE_MAX: Duration = Duration::from_secs(10);
 /// # let listen: std::net::SocketAddr = ([127, 0, 0, 1], 0).into();
 /// # let node = Node::new("a", listen);
 /// # let config = ClusterConfig::new("counters", node);
-/// let (cluster, driver) = bind(config, listen, LinkListen::Own).await?;
+/// let (cluster, driver) = Cluster::builder(config).bind().await?;
 /// tokio::spawn(driver.run());
 /// let until = tokio::time::sleep(Duration::from_millis(100)); // In a service: its signal to stop.
 /// let departure = Worker::new(cluster, "counters", 0..100).run(count, until).await?;
@@ -141,15 +140,9 @@ impl Worker {
     /// Creates a worker for these keys. The name must be the same on all members; it is the channel
     /// of the worker's messages.
     pub fn new(cluster: Cluster, name: &str, keys: impl IntoIterator<Item = Key>) -> Worker {
-        let handover = default_handover(&cluster);
-        let worker = Worker::with_handover(cluster, name, handover);
+        let worker = Worker::assemble(cluster, name, Items::Keys(|key| key));
         worker.handle.set_keys(keys);
         worker
-    }
-
-    /// Creates a worker with a handover that has its own options, sharder, keys or states.
-    pub fn with_handover(cluster: Cluster, name: &str, handover: Handover) -> Worker {
-        Worker::assemble(Shared::new(name, cluster, handover), Items::Keys(|key| key))
     }
 }
 
@@ -161,26 +154,13 @@ impl<T: Clone + Send + 'static> Worker<T> {
         name: &str,
         items: impl IntoIterator<Item = (Key, T)>,
     ) -> Worker<T> {
-        let handover = default_handover(&cluster);
-        Worker::with_handover_and_items(cluster, name, handover, items)
+        let items = Items::Table(items.into_iter().collect(), Removed::default());
+        let worker = Worker::assemble(cluster, name, items);
+        worker.handle.select_keys();
+        worker
     }
 
-    /// Does the same as [`with_items`](Worker::with_items), with a handover that has its own options, sharder or states.
-    pub fn with_handover_and_items(
-        cluster: Cluster,
-        name: &str,
-        mut handover: Handover,
-        items: impl IntoIterator<Item = (Key, T)>,
-    ) -> Worker<T> {
-        let items: BTreeMap<Key, T> = items.into_iter().collect();
-        handover.set_keys(Instant::now(), items.keys().copied());
-        Worker::assemble(
-            Shared::new(name, cluster, handover),
-            Items::Table(items, Removed::default()),
-        )
-    }
-
-    fn assemble(shared: Shared, items: Items<T>) -> Worker<T> {
+    fn assemble(cluster: Cluster, name: &str, items: Items<T>) -> Worker<T> {
         let settings = Settings {
             incoming: None,
             store: None,
@@ -188,9 +168,33 @@ impl<T: Clone + Send + 'static> Worker<T> {
             stop_patience: NEVER,
         };
         Worker {
-            handle: WorkerHandle::new(shared, items),
+            handle: WorkerHandle::new(Shared::new(name, cluster), items),
             settings,
         }
+    }
+
+    /// Sets the rule that gives each key its owner, the same on all members. Default [`Rendezvous`](crate::Rendezvous).
+    #[must_use]
+    pub fn with_sharder(self, sharder: impl Sharder) -> Self {
+        self.configure(|handover| handover.set_sharder(Arc::new(sharder)))
+    }
+
+    /// Sets the times and limits of the handover, the same on all members.
+    #[must_use]
+    pub fn with_options(self, options: HandoverOptions) -> Self {
+        self.configure(|handover| handover.set_options(options))
+    }
+
+    /// Sets the longest time between the first and the last member removing a key; see [`Handover::set_skew`].
+    #[must_use]
+    pub fn with_skew(self, skew: Duration) -> Self {
+        self.configure(|handover| handover.set_skew(skew))
+    }
+
+    /// Changes the handover before it has its first view.
+    pub(crate) fn configure(self, change: impl FnOnce(&mut Handover)) -> Self {
+        self.handle.shared.with_handover(change);
+        self
     }
 
     /// Keeps the states in a store, such as a [`StateFolder`](crate::StateFolder), so that they survive a restart of all
@@ -332,14 +336,6 @@ pub(crate) async fn with_text(
     job: impl Future<Output = Result<(), impl Display>>,
 ) -> Result<(), String> {
     job.await.map_err(|error| error.to_string())
-}
-
-pub(crate) fn default_handover(cluster: &Cluster) -> Handover {
-    Handover::new(
-        cluster.me().clone(),
-        HandoverOptions::default(),
-        Arc::new(Rendezvous),
-    )
 }
 
 /// Runs the session of a worker beside the driver and the saver, and leaves the cluster if no other worker stays.

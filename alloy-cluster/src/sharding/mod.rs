@@ -7,6 +7,7 @@
 //! | `rendezvous.rs` | the default sharder |
 //! | `ring.rs` | a consistent-hash ring |
 //! | `assignment.rs` | the owners of all keys in a set |
+//! | `owned.rs` | the keys of this member, and their changes |
 //! | `bounded.rs` | assignment with a load limit |
 //! | `balance/` | moves a few keys if their costs overload a member |
 
@@ -14,12 +15,14 @@ mod assignment;
 pub(crate) mod balance;
 mod bounded;
 mod key;
+mod owned;
 pub(crate) mod rendezvous;
 mod ring;
 mod sharder;
 
 pub use self::assignment::{Assignment, Move};
 pub use self::key::StableKey;
+pub use self::owned::{KeyChange, OwnedKeys};
 pub use self::rendezvous::Rendezvous;
 pub use self::ring::Ring;
 pub use self::sharder::{Key, Rank, Sharder};

@@ -63,6 +63,7 @@ pub struct Network {
     speaks: Versions,
     sharder: Arc<dyn Sharder>,
     limits: StepLimits,
+    answers_leaders: bool,
     next_port: u32,
 }
 
@@ -104,6 +105,7 @@ impl Network {
             speaks: Versions::SPOKEN,
             sharder: Arc::new(Rendezvous),
             limits: StepLimits::default(),
+            answers_leaders: false,
             next_port: 1,
         }
     }
@@ -125,6 +127,11 @@ impl Network {
     #[doc(hidden)]
     pub fn limit_steps(&mut self, limits: StepLimits) {
         self.limits = limits;
+    }
+
+    /// Makes all nodes that are started from now on tell a leader when they can take over, as workers do.
+    pub fn answer_leaders(&mut self) {
+        self.answers_leaders = true;
     }
 
     /// Makes all nodes that are started from now on use this sharder.
@@ -224,6 +231,9 @@ impl Network {
             self.sharder.clone(),
         );
         handover.limit_steps(self.limits);
+        if self.answers_leaders {
+            handover.answer_leaders();
+        }
         handover.set_keys_and_zones(
             self.now,
             self.keys.iter().copied(),

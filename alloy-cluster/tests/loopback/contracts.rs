@@ -6,7 +6,7 @@ use std::sync::Arc;
 use alloy_cluster::membership::Solo;
 use alloy_cluster::testing::{Udp, check_membership, check_state_store, check_transport};
 use alloy_cluster::{
-    ClusterConfig, LinkListen, Member, Membership, Node, Phase, StateFolder, bind,
+    ClusterConfig, LinkListen, Member, MemberList, Membership, Node, Phase, StateFolder, bind,
 };
 
 fn any_port() -> SocketAddr {
@@ -33,6 +33,14 @@ async fn solo_keeps_the_contract() {
         waiter.await.expect("no panic").epoch() > 1,
         "a change wakes who waits"
     );
+}
+
+#[tokio::test]
+async fn a_list_that_names_this_member_keeps_the_contract() {
+    let list = MemberList::new("me");
+    list.set(["me", "other"]);
+    list.set_phase(Phase::Joining).await;
+    check_membership(Arc::new(list)).await;
 }
 
 #[tokio::test]

@@ -5,9 +5,7 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
 use alloy_cluster::jobs::WorkerReportKind;
-use alloy_cluster::{
-    Departure, Handover, HandoverOptions, Key, Membership, Rendezvous, StableKey, Worker,
-};
+use alloy_cluster::{Departure, HandoverOptions, Key, StableKey, Worker};
 
 use crate::members::{Counts, KEYS, Member, Running, keys, lock, wait_until, wait_until_shared};
 
@@ -33,10 +31,7 @@ async fn a_hanging_job_is_aborted_before_its_next_owner_starts_and_its_key_can_c
             claim_patience: Duration::from_secs(8),
             ..HandoverOptions::default()
         };
-        let handover = Handover::new(member.cluster.me().clone(), options, Arc::new(Rendezvous));
-        let worker = Worker::with_handover(member.cluster.clone(), "w", handover);
-        worker.handle().set_keys(keys());
-        worker
+        member.worker("w").with_options(options)
     };
     let (counts, a) = (Counts::default(), Member::start("a", &[]).await);
     let hanging = run_hanging(worker(&a), &counts);

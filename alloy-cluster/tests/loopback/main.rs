@@ -24,6 +24,7 @@ mod jobs;
 mod links;
 mod members;
 mod namespaces;
+mod owned_keys;
 mod pipelines;
 mod recipes;
 mod released;

@@ -1,26 +1,19 @@
 //! Workers report members that disagree with them: another sharder, the same name, other keys.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use alloy_cluster::handovers::KeyProblemKind;
 use alloy_cluster::jobs::WorkerReportKind;
 use alloy_cluster::membership::ProblemKind;
-use alloy_cluster::{ClusterEvent, Error, Handover, HandoverOptions, Membership, Ring, Worker};
+use alloy_cluster::{ClusterEvent, Error, Ring};
 
-use crate::members::{Counts, KEYS, Member, keys, lock, wait_until, wait_until_shared};
+use crate::members::{Counts, KEYS, Member, lock, wait_until, wait_until_shared};
 
 #[tokio::test]
 async fn another_sharder_is_an_event_and_a_problem_on_both_members() {
     let a = Member::start("a", &[]).await;
     let b = Member::start("b", &[&a]).await;
-    let handover = Handover::new(
-        b.cluster.me().clone(),
-        HandoverOptions::default(),
-        Arc::new(Ring::new()),
-    );
-    let ring = Worker::with_handover(b.cluster.clone(), "w", handover);
-    ring.handle().set_keys(keys());
+    let ring = b.worker("w").with_sharder(Ring::new());
     let _running = [a.worker("w"), ring].map(|worker| Counts::default().run(worker));
     let is_sharder = |event: &ClusterEvent| matches!(event, ClusterEvent::Problem(problem) if problem.kind == ProblemKind::OtherSharder);
     for member in [&a, &b] {
@@ -55,15 +48,8 @@ async fn a_worker_whose_member_loses_its_name_ends_with_an_error() {
 #[tokio::test]
 async fn keys_that_their_owner_lacks_are_taken_over_and_keys_that_most_have_dropped_are_reported() {
     let a = Member::start("a", &[]).await;
-    let mut handover = Handover::new(
-        a.cluster.me().clone(),
-        HandoverOptions::default(),
-        Arc::new(alloy_cluster::Rendezvous),
-    );
-    handover.set_skew(Duration::ZERO);
     let counts = Counts::default();
-    let knows_all = counts.run(Worker::with_handover(a.cluster.clone(), "w", handover));
-    knows_all.handle.set_keys(keys());
+    let knows_all = counts.run(a.worker("w").with_skew(Duration::ZERO));
     let b = counts.run(Member::start("b", &[&a]).await.worker("w"));
     let c = counts.run(Member::start("c", &[&a]).await.worker("w"));
     wait_until_shared(&[&knows_all, &b, &c]).await;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use alloy_cluster::delivery::{DeliveryOptions, Directory, Outbox};
 use alloy_cluster::testing::{Network, NetworkOptions};
-use alloy_cluster::{Handover, Key, Outgoing};
+use alloy_cluster::{Bytes, Handover, Key, Outgoing};
 use tempfile::TempDir;
 
 const KEYS: Key = 30;
@@ -16,6 +16,7 @@ const STEP_MS: u64 = 100;
 thread_local! {
     /// The time of the world, for the functions that decide about its requests.
     static NOW_MS: Cell<u64> = const { Cell::new(0) };
+    static BROKEN: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
     static KEYS_OF_A: RefCell<Vec<Key>> = const { RefCell::new(Vec::new()) };
 }
 
@@ -29,12 +30,17 @@ struct World {
     fails: fn(&str, &[Outgoing]) -> bool,
     /// Returns true if a message of the first member to the second one is lost.
     loses: fn(&str, &str) -> bool,
+    /// Only the keys below this one get records.
+    busy: Key,
     /// The time that one sync takes on each member.
     sync_ms: [u64; 3],
     /// The time at which the newest delivered record of each key was appended.
     delivered_ms: BTreeMap<Key, u64>,
     /// The number of records that have arrived after a newer one of their key.
     overtaken: usize,
+    /// The number of appended records, and the contents of the delivered ones.
+    appended: usize,
+    delivered: BTreeSet<Bytes>,
     _folder: TempDir,
 }
 
@@ -44,6 +50,15 @@ impl World {
     }
 
     fn with_window(window: u64) -> World {
+        World::start(window, KEYS, |_| {})
+    }
+
+    /// Returns members that send no empty requests, as those of a pipeline. Only key 0 gets records.
+    fn with_one_busy_key() -> World {
+        World::start(1 << 40, 1, Outbox::turn_off_probes)
+    }
+
+    fn start(window: u64, busy: Key, prepare: fn(&mut Outbox)) -> World {
         let mut network = Network::new(NetworkOptions::healthy(1), KEYS);
         NAMES.into_iter().for_each(|name| network.start(name));
         network.run_for(Duration::from_secs(10), |_| {});
@@ -65,11 +80,15 @@ impl World {
             ms: 0,
             fails: |_, _| false,
             loses: |_, _| false,
+            busy,
             sync_ms: [2000; 3],
             delivered_ms: BTreeMap::new(),
             overtaken: 0,
+            appended: 0,
+            delivered: BTreeSet::new(),
             _folder: folder,
         };
+        world.outboxes.iter_mut().for_each(prepare);
         world.run(15, |_| {});
         assert_eq!(world.stale(), 0);
         world
@@ -99,9 +118,10 @@ impl World {
         dispatcher.set_wall_clock(now, wall_ms);
         // The members work at different moments of each second.
         if self.ms % 1000 == 3 * STEP_MS * index as u64 {
-            for key in keys {
+            for key in keys.into_iter().filter(|key| *key < self.busy) {
                 let record = self.ms.to_le_bytes().to_vec().into();
                 outbox.append(now, key, &[record], None).expect("room");
+                self.appended += 1;
             }
             let report = match outbox.is_failing() {
                 true => Handover::report_failure,
@@ -122,6 +142,10 @@ impl World {
                 self.overtaken += usize::from(appended < *newest);
                 *newest = appended.max(*newest);
             }
+            if is_taken {
+                self.delivered
+                    .extend(request.records.iter().map(|record| record.bytes.clone()));
+            }
             outbox.handle_answer(now, request.id, is_taken);
         }
         while let Some((to, message)) = self.outboxes[index].dispatcher_mut().poll_message() {
@@ -140,6 +164,39 @@ impl World {
         actors.into_keys().collect()
     }
 
+    /// Runs for some seconds. Returns those in which key 0 has come to another member.
+    fn moves_within(&mut self, seconds: u64) -> Vec<u64> {
+        let owner = |world: &World| {
+            NAMES
+                .into_iter()
+                .find(|name| world.keys_of(name).contains(&0))
+        };
+        let (began, mut last, mut moves) = (self.ms, owner(self), Vec::new());
+        self.run(seconds, |world| {
+            if let Some(owner) = owner(world).filter(|owner| Some(*owner) != last) {
+                last = Some(owner);
+                moves.push((world.ms - began) / 1000);
+            }
+        });
+        moves
+    }
+
+    /// Makes the requests of the first members in the rank of key 0 fail.
+    fn break_first(&mut self, count: usize) {
+        let ranking = self
+            .network
+            .with_handover("a", |handover, _| handover.placement(0).ranking);
+        BROKEN.set(ranking[..count].iter().map(ToString::to_string).collect());
+        self.fails = |name, _| BROKEN.with_borrow(|broken| broken.iter().any(|one| one == name));
+    }
+
+    /// Ends the fault, and asserts that the one busy key has lost nothing.
+    fn assert_whole_after_repair(&mut self) {
+        self.fails = |_, _| false;
+        self.run(10, |_| {});
+        assert_eq!((self.delivered.len(), self.overtaken), (self.appended, 0));
+    }
+
     fn shares(&self) -> [usize; 3] {
         NAMES.map(|name| self.keys_of(name).len())
     }
@@ -147,7 +204,7 @@ impl World {
     /// Returns the number of keys without a record of the last 10 s at the destination.
     fn stale(&self) -> usize {
         let is_stale = |key: &Key| self.delivered_ms.get(key).unwrap_or(&0) + 10_000 < self.ms;
-        (0..KEYS).filter(is_stale).count()
+        (0..self.busy).filter(is_stale).count()
     }
 }
 
@@ -341,4 +398,68 @@ fn slow_syncs_move_nothing_and_a_sync_that_hangs_moves_all_keys() {
     world.sync_ms[1] = u64::MAX;
     world.run(15, |_| {});
     assert_eq!(world.shares()[1], 0);
+}
+
+#[test]
+fn one_busy_key_leaves_broken_members_for_an_idle_one() {
+    for (broken, seconds) in [(1, 25), (2, 45)] {
+        let mut world = World::with_one_busy_key();
+        world.break_first(broken);
+        assert_eq!(world.moves_within(seconds).len(), broken);
+        assert_eq!(world.stale(), 0, "{broken} broken members");
+        world.assert_whole_after_repair();
+    }
+}
+
+#[test]
+fn one_busy_key_leaves_a_member_that_stays_broken_as_quickly_each_time() {
+    let mut world = World::with_one_busy_key();
+    world.break_first(1);
+    let moves = world.moves_within(500);
+    let (_, returns) = moves.split_first().expect("the key moves");
+    let (visits, _) = returns.as_chunks();
+    assert!((2..=3).contains(&visits.len()), "{moves:?}");
+    assert!(
+        visits.iter().all(|[came, left]| left - came <= 25),
+        "{moves:?}"
+    );
+    world.assert_whole_after_repair();
+}
+
+#[test]
+fn an_outage_or_a_bad_record_moves_one_busy_key_ever_more_rarely() {
+    let is_bad: fn(&str, &[Outgoing]) -> bool = |_, records| {
+        records.iter().any(|record| {
+            let ms = u64::from_le_bytes(record.bytes[..].try_into().expect("a time"));
+            ms / 1000 == 16
+        })
+    };
+    for fails in [|_: &str, _: &[Outgoing]| true, is_bad] {
+        let mut world = World::with_one_busy_key();
+        world.fails = fails;
+        let moves = world.moves_within(900);
+        println!("{moves:?}");
+        let count = |from| {
+            moves
+                .iter()
+                .filter(|at| (from..from + 300).contains(*at))
+                .count()
+        };
+        assert!((1..=6).contains(&count(0)), "{moves:?}");
+        assert!(count(300) + count(600) <= 2, "{moves:?}");
+        world.assert_whole_after_repair();
+    }
+}
+
+#[test]
+fn one_busy_key_stays_through_a_short_outage_and_on_a_member_that_delivers_some_records() {
+    let rules: [fn(&str, &[Outgoing]) -> bool; 2] = [
+        |_, _| NOW_MS.get() < 27_000,
+        |_, _| NOW_MS.get() % 9000 > 2500,
+    ];
+    for fails in rules {
+        let mut world = World::with_one_busy_key();
+        world.fails = fails;
+        assert_eq!(world.moves_within(60), [0; 0]);
+    }
 }

@@ -18,6 +18,11 @@ struct Election {
 impl Election {
     fn settled(seed: u64, size: usize) -> Self {
         let mut network = Network::new(NetworkOptions::healthy(seed), KEYS);
+        network.answer_leaders();
+        Election::on(network, size)
+    }
+
+    fn on(mut network: Network, size: usize) -> Self {
         NAMES[..size].iter().for_each(|name| network.start(name));
         let mut election = Election { network, size };
         election.run(10);
@@ -61,6 +66,13 @@ impl Election {
             "{}",
             self.network.describe()
         );
+    }
+
+    fn keys_led_by(&mut self, name: &str) -> usize {
+        self.network.with_handover(name, |handover, now| {
+            let leads = |key: &Key| handover.has_consent(now, *key, self.size);
+            (0..KEYS).filter(leads).count()
+        })
     }
 
     fn separate(&mut self, one: &str, other: &str) {
@@ -127,4 +139,33 @@ fn after_a_death_or_a_planned_move_each_key_has_a_leader_within_seconds() {
         election.run(2);
         election.assert_one_each();
     }
+}
+
+#[test]
+fn a_leader_stays_until_the_new_owner_reaches_all_members() {
+    for seed in SEEDS {
+        let mut election = Election::settled(seed, 3);
+        election.network.crash("b");
+        election.run(6);
+        election.separate("a", "b");
+        election.network.start("b");
+        // This is longer than any claim waits.
+        for _ in 0..45 {
+            election.run(1);
+            election.assert_one_each();
+        }
+        assert_eq!(election.keys_led_by("b"), 0);
+        election.network.heal();
+        election.run(5);
+        election.assert_one_each();
+        assert!(election.network.is_settled() && election.keys_led_by("b") > 0);
+    }
+}
+
+#[test]
+fn a_leader_yields_to_a_member_that_does_not_answer_leaders() {
+    let mut election = Election::on(Network::new(NetworkOptions::healthy(0), KEYS), 3);
+    election.restart("b");
+    election.assert_one_each();
+    assert!(election.network.is_settled() && election.keys_led_by("b") > 0);
 }

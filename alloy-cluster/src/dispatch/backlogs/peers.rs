@@ -178,12 +178,14 @@ impl Peers {
     }
 
     /// Returns true if a report to the member had to be repeated, and still has no answer.
+    #[cfg_attr(not(feature = "wal"), allow(dead_code))]
     pub(super) fn is_silent(&self, name: &NodeName) -> bool {
         let peer = self.by_name.get(name);
         peer.is_some_and(|peer| peer.unanswered > 1)
     }
 
     /// Returns true if the member has confirmed a report since it has come into the view.
+    #[cfg_attr(not(feature = "wal"), allow(dead_code))]
     pub(super) fn has_confirmed(&self, name: &NodeName) -> bool {
         self.by_name.get(name).is_some_and(|peer| peer.received > 0)
     }

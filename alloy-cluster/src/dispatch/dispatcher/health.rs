@@ -9,12 +9,15 @@
 //! member or fewer than half of them do that at the same time, and only if another member gets records through. That member's
 //! empty requests prove no more than this one's. If the answers are about the records' tenants, the cause is known, and the member
 //! keeps its work.
+//!
+//! Without empty requests, as in a pipeline, a member that delivers nothing also gives up beside idle ones: see [`Attempts`].
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use alloy_wal::Wal;
 
+use super::attempts::{Attempts, Situation};
 use super::context::Context;
 use super::sent_log::SentLog;
 use super::trial::{Trial, Verdict};
@@ -88,6 +91,10 @@ pub(super) struct Health {
     sync_due: Option<(u64, Instant)>,
     is_hanging: bool,
     probe: Probe,
+    /// The moves to idle members. `None` if idle members send empty requests, and so show whether they could deliver.
+    pub(super) attempts: Option<Attempts>,
+    /// True if the member has given up its work in such a move.
+    is_attempt: bool,
 }
 
 /// The empty requests of a member that has no record to send, or whose records fail. They never make it unable.
@@ -224,6 +231,7 @@ impl Health {
         self.delay = self.delay.mul_f64(fading).max(delay);
         self.overdue = overdue;
         self.is_trial_due = false;
+        self.follow_attempts(context);
         if let Some(since) = self.unable_since {
             let rest = if self.probe.has_failed {
                 REST_MAX
@@ -234,7 +242,9 @@ impl Health {
             let others = || context.backlogs.present().map(|(_, other)| other);
             let is_needed = others().all(|other| other.has_given_up);
             // A member that adopts a backlog is late, but it delivers. One without records of its own is neither.
-            let is_shared = others().any(|other| !other.is_able && !other.has_given_up)
+            // After an attempt, the next member may be broken, too, and has to get the time to try a third one.
+            let is_shared = !self.is_attempt
+                && others().any(|other| !other.is_able && !other.has_given_up)
                 && !others().any(|other| is_on_time(other, now));
             // A fault that reaches the members in turn must not leave all work to the last one. Otherwise a member that
             // cannot reach the destination would only have stale keys when that is back.
@@ -259,7 +269,7 @@ impl Health {
                 if others.any(|(_, other)| !other.is_able && !other.has_given_up) {
                     self.stuck_for = Duration::ZERO;
                 }
-                return;
+                return self.try_idle_members(context);
             };
             self.stuck_for += elapsed;
             if has_jumped || overdue + CATCH_UP_MIN < self.lowest {
@@ -289,6 +299,39 @@ impl Health {
         }
     }
 
+    /// Gives up the work if this member has delivered nothing for long enough, and another one has no fault as far as it knows.
+    fn try_idle_members(&mut self, context: &Context) {
+        let now = context.now;
+        if let Some(attempts) = &mut self.attempts
+            && context.backlogs.heard(now).any(|other| other.is_able)
+            && attempts.begin_if_due(now)
+        {
+            self.give_up(now);
+            self.is_attempt = true;
+        }
+    }
+
+    fn follow_attempts(&mut self, context: &Context) {
+        let now = context.now;
+        let Some(attempts) = &mut self.attempts else {
+            return;
+        };
+        let others = || context.backlogs.present().map(|(_, other)| other);
+        let is_late = self.unable_since.is_none() && self.overdue >= ANSWER_TIMEOUT;
+        let is_delivering = self.answered_at.is_some_and(|at| now < at + ANSWER_TIMEOUT);
+        let is_another_late = others().any(|other| !other.is_able && !other.has_given_up);
+        let situation = if is_late && !is_delivering && !is_another_late {
+            Situation::OnlyThisIsStuck
+        } else if is_late || is_another_late {
+            Situation::SomeAreLate
+        } else if is_delivering || others().any(|other| is_on_time(other, now)) {
+            Situation::SomeDeliver
+        } else {
+            Situation::AllAreIdle
+        };
+        attempts.follow(now, situation);
+    }
+
     /// Begins or ends the trial that tells a fault of this member's path from one of its records.
     pub(super) fn follow_trial(&mut self, context: &Context, logs: &BTreeMap<LogName, SentLog>) {
         if self.is_trial_due && self.trial.is_none() {
@@ -308,7 +351,7 @@ impl Health {
 
     fn give_up(&mut self, now: Instant) {
         (self.unable_since, self.trial) = (Some(now), None);
-        self.is_one_of_many = false;
+        (self.is_one_of_many, self.is_attempt) = (false, false);
         self.stuck_for = Duration::ZERO;
         self.rest = (self.rest * 2).clamp(REST_MIN, REST_MAX);
     }

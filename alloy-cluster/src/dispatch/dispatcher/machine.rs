@@ -578,6 +578,11 @@ impl Dispatcher {
         self.health.jobs_failing_for = time;
     }
 
+    /// Declares that no member sends empty requests, so that a member which is stuck also tries idle ones.
+    pub(crate) fn do_without_probes(&mut self) {
+        self.health.attempts = Some(Default::default());
+    }
+
     /// Returns true if a copy whose adoption has failed is not needed any more, because its owner is back with the original.
     pub(crate) fn is_reclaimed(&self, copy: CopyName) -> bool {
         self.copies.is_reclaimed(&self.context, copy.id)

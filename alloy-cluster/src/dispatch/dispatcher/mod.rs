@@ -14,9 +14,11 @@
 //! | `copier.rs`, `stream.rs` | the owner's side of a copy |
 //! | `copies.rs` | the holder's side of a copy |
 //! | `health.rs`, `trial.rs` | a member that cannot store or deliver in time; the test of whether its records are the cause |
+//! | `attempts.rs` | how often such a member tries idle ones |
 //! | `wire.rs`, `saved.rs` | the byte formats of messages and of the saved state |
 //! | `machine/invariants.rs`, `copies/invariants.rs` | the checks that run in tests |
 
+mod attempts;
 mod context;
 mod copier;
 mod copies;

@@ -320,7 +320,8 @@ pub enum Action {
 pub enum Inability {
     /// Records wait for a sync, and none has succeeded for 7 s, because the disk hangs, fails or is full. Syncs that are only slow do not count.
     CannotStore,
-    /// The member's records get older and older, or all its jobs keep failing, while other members deliver on time.
+    /// The member's records get older and older, or all its jobs keep failing, while other members deliver on time. In a
+    /// pipeline, the others may also be idle.
     CannotDeliver,
 }
 
@@ -383,7 +384,7 @@ pub struct DeliveryStatus {
     pub jobs_failing_for: Duration,
     /// The number of appends that have failed, except those of jobs whose keys have moved.
     pub failed_appends: u64,
-    /// The last error of the sink, of an append or of a job. It stays after they have recovered.
+    /// The last error of the sink, of the log, of an append or of a job. It stays after they have recovered.
     pub last_error: Option<String>,
 }
 

@@ -394,6 +394,7 @@ impl Cluster {
     /// Returns true if the key belongs to this member in its current view. The first call makes the member active, and waits
     /// for the others as long as [`ClusterConfig::join_timeout`]. The [`Driver`] has to run meanwhile.
     ///
+    /// The owner is that of [`Rendezvous`]. [`OwnedKeys`](crate::OwnedKeys) takes any sharder, and reports the changes.
     /// While the views differ, two members or none can own a key. A [`Worker`](crate::Worker) starts a key only when its last
     /// owner has stopped.
     pub async fn owns(&self, key: Key) -> bool {

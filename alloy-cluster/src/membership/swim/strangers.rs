@@ -98,6 +98,7 @@ impl Swim {
     }
 
     /// Returns the addresses that have refused a packet of this node in the last two minutes.
+    #[cfg_attr(not(feature = "tokio"), allow(dead_code))]
     pub(crate) fn refused_by(&self, now: Instant) -> Vec<SocketAddr> {
         let is_recent = |stranger: &Stranger| stranger.answered.is_some_and(|at| now < at + MEMORY);
         let all = self.strangers.by_address.iter();

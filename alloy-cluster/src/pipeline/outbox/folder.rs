@@ -61,14 +61,20 @@ pub trait LogFolder: Send + 'static {
 }
 
 /// Opens the log in a folder.
-type Opener = fn(&Path, Options) -> alloy_wal::Result<Log>;
+type Opener = dyn Fn(&Path, Options) -> alloy_wal::Result<Arc<dyn Wal>> + Send + Sync;
 
 /// A [`LogFolder`] on a disk: the file `state`, and the folders `own`, `adopted-NAME` and `copy-NAME`.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct Directory {
     path: PathBuf,
-    options: Options,
-    opener: Opener,
+    pub(crate) options: Options,
+    opener: Arc<Opener>,
+}
+
+impl std::fmt::Debug for Directory {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "Directory({:?})", self.path)
+    }
 }
 
 impl Directory {
@@ -78,14 +84,18 @@ impl Directory {
         Directory {
             path: path.into(),
             options,
-            opener: |path, options| Log::open(path, options),
+            opener: Arc::new(|path, options| Ok(Arc::new(Log::open(path, options)?))),
         }
     }
 
-    /// Opens each log with this function, for example on a `MappedStorage`.
+    /// Opens each log with this function, as [`with_wal`](crate::delivery::PipelineBuilder::with_wal) of a pipeline does.
     #[must_use]
-    pub fn with_opener(self, opener: fn(&Path, Options) -> alloy_wal::Result<Log>) -> Self {
-        Directory { opener, ..self }
+    pub fn with_wal<W: Wal>(
+        mut self,
+        open: impl Fn(&Path, Options) -> alloy_wal::Result<W> + Send + Sync + 'static,
+    ) -> Self {
+        self.opener = Arc::new(move |path, options| Ok(Arc::new(open(path, options)?)));
+        self
     }
 
     fn path_of(&self, place: Place) -> PathBuf {
@@ -126,10 +136,11 @@ impl LogFolder for Directory {
             options.spares = 0;
         }
         let path = self.path_of(place);
-        match (self.opener)(&path, options) {
-            Ok(log) => Ok(Arc::new(log)),
-            Err(error) => Err(io::Error::other(format!("{}: {error}", path.display()))),
-        }
+        let log = (self.opener)(&path, options)
+            .map_err(|error| io::Error::other(format!("{}: {error}", path.display())))?;
+        // A log without files makes no folder, which its adoption and its removal need.
+        create_folder(&path)?;
+        Ok(log)
     }
 
     fn adopt(&mut self, copy: CopyName) -> io::Result<()> {

@@ -33,7 +33,8 @@ pub struct Outgoing {
     /// as after the loss of all folders or ten minutes without the key. Unless the source then gives the same records again,
     /// new ones get old numbers, and only their epoch tells them apart. So use the position as a mark, not the sequence.
     ///
-    /// The sequence and the epoch are 0 in a pipeline that does not come from `Pipeline::builder`.
+    /// The sequence and the epoch are 0 in the records of a bare [`Outbox`](super::Outbox), and in those that `Pipeline::new` of
+    /// version 0.6.0 has stored.
     pub sequence: u64,
     /// The number of the job's start that has appended the record: its time in milliseconds since 1970 plus up to
     /// a second, but always above the epoch from which it continues. After a split, records of a lower epoch can follow

@@ -64,7 +64,7 @@ impl Default for SinkOptions {
 }
 
 impl SinkOptions {
-    /// Returns the options that callers of version 0.3.0 rely on.
+    /// Returns the options of a bare outbox, whose caller has one request in flight.
     pub(crate) fn one_at_a_time() -> Self {
         SinkOptions {
             parallel_requests: NonZeroUsize::MIN,

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout_at};
 
-use super::Numbering;
+use super::Mode;
 use super::calls::Calls;
 use super::failing_jobs::FailingJobs;
 use super::output::{AppendError, Job};
@@ -55,7 +55,7 @@ pub(super) enum Command {
 pub(super) struct Driver {
     pub(super) cluster: Cluster,
     pub(super) channel: String,
-    pub(super) numbering: Option<Numbering>,
+    pub(super) mode: Mode,
     pub(super) commands: mpsc::Receiver<Command>,
     pub(super) messages: mpsc::Receiver<Incoming>,
     pub(super) calls: mpsc::UnboundedSender<Calls>,
@@ -70,7 +70,7 @@ struct Turn {
     /// The messages to send.
     messages: Vec<(NodeName, Bytes)>,
     lags: Arc<Mutex<Lags>>,
-    numbering: Option<Numbering>,
+    mode: Mode,
     /// The last job of each key.
     running: BTreeMap<Key, Running>,
     /// The jobs that have ended, until it is known whether their keys were removed.
@@ -109,7 +109,7 @@ impl Driver {
         let lags = Arc::new(Mutex::new(outbox.new_lags()));
         worker.set_lags(Arc::downgrade(&lags));
         let mut turn = Box::new(Turn {
-            numbering: self.numbering,
+            mode: self.mode,
             outbox,
             cluster: self.cluster,
             messages: Vec::new(),
@@ -151,6 +151,7 @@ impl Driver {
                 }
                 turn.forget_aborted_jobs();
                 turn.free_full_log();
+                turn.note_write_error();
                 lock(&turn.lags).forget_delivered();
                 let owned = worker.stats().acting;
                 turn.report_failing_jobs(&worker, owned);
@@ -282,6 +283,18 @@ impl Turn {
         }
     }
 
+    /// Notes a log that cannot be written as the error of each key that has undelivered records.
+    fn note_write_error(&self) {
+        let Some(error) = self.outbox.write_error().map(Arc::<str>::from) else {
+            return;
+        };
+        for Running { job, .. } in self.running.values() {
+            if !job.undelivered.borrow().is_empty() {
+                job.state.note_error(Instant::now(), error.clone());
+            }
+        }
+    }
+
     /// Makes a job the one that appends for its key. Returns false if its progress is unknown.
     fn start(&mut self, now: Instant, job: Arc<Job>) -> bool {
         let key = job.state.key();
@@ -298,19 +311,14 @@ impl Turn {
             self.failing_jobs.handle_failed(now, key, last.started);
         }
         self.failing_jobs.handle_started(now, key);
-        let Some(numbering) = self.numbering else {
-            // A job that was aborted may have left progress, which is older than that of this one.
-            self.outbox.forget_key(key);
-            return true;
-        };
-        if job.state.bytes().is_none() && !numbering.starts_unknown_keys && !job.has_positions {
+        if job.state.bytes().is_none() && !self.mode.starts_unknown_keys && !job.has_positions {
             let status = job.state.status();
             if !status.is_some_and(|status| self.outbox.is_key_new(now, &status)) {
                 return false;
             }
         }
         self.outbox
-            .start_key(now, key, job.checkpoint.clone(), numbering.recovery);
+            .start_key(now, key, job.checkpoint.clone(), self.mode.recovery);
         job.follow(&self.outbox);
         true
     }
@@ -323,7 +331,7 @@ impl Turn {
         positions: &[u64],
         progress: Bytes,
     ) -> Result<(), AppendError> {
-        let state_bytes = progress.len() + self.numbering.map_or(0, |_| HEADER_BYTES);
+        let state_bytes = progress.len() + HEADER_BYTES;
         if state_bytes > STATE_BYTES_MAX {
             return Err(AppendError::ProgressTooLong(state_bytes));
         }
@@ -379,7 +387,7 @@ impl Turn {
 
     /// Drops the records of failing keys that keep a full log from being freed, if their jobs can read them again.
     fn free_full_log(&self) {
-        if self.numbering.is_some_and(Numbering::replays) {
+        if self.mode.replays() {
             for key in self.outbox.keys_that_pin_the_log() {
                 self.restart(key);
             }
@@ -414,7 +422,7 @@ impl Turn {
         status.failing_jobs = self.failing_jobs.len() as u64;
         status.jobs_failing_for = self.failing_jobs.longest();
         status.failed_appends = self.failed_appends;
-        if self.numbering.is_some_and(Numbering::replays) {
+        if self.mode.replays() {
             // The jobs read all other records again.
             status.lost_records = self.removed_records;
             status.missing_records = 0;

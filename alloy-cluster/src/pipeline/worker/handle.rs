@@ -95,6 +95,10 @@ impl WorkerHandle {
     /// [`forget_after`](crate::HandoverOptions::forget_after).
     pub fn set_keys(&self, keys: impl IntoIterator<Item = Key>) {
         let keys = Vec::from_iter(keys);
+        if self.shared.list.get().is_some() {
+            // The handover lacks the keys of other members, so a table has to keep them.
+            return self.set_items(keys.into_iter().map(|key| (key, key)));
+        }
         let mut items = lock(&self.items);
         *items = Items::Keys(|key| key);
         self.shared
@@ -142,7 +146,7 @@ impl<T> WorkerHandle<T> {
             changed
                 .into_iter()
                 .for_each(|key| handover.restart_key(now, key));
-            handover.set_keys(now, new.keys().copied());
+            self.select(handover, now, &new);
         });
         let removed = Removed {
             kept: removed.len(),
@@ -175,7 +179,9 @@ impl<T> WorkerHandle<T> {
             if has_changed {
                 handover.restart_key(now, key);
             }
-            handover.add_key(now, key);
+            if self.shared.selects(handover, key) {
+                handover.add_key(now, key);
+            }
         });
     }
 
@@ -200,7 +206,19 @@ impl<T> WorkerHandle<T> {
 
     /// Returns the owner, the lag and the last error of a key, or `None` if this member does not know the key.
     pub fn key_report(&self, key: Key) -> Option<KeyReport> {
-        let status = self.shared.with_handover(|handover| handover.status(key))?;
+        let is_item =
+            matches!(&*lock(&self.items), Items::Table(items, _) if items.contains_key(&key));
+        let (owner, activity) = self.shared.with_handover(|handover| {
+            let known = handover
+                .status(key)
+                .map(|status| (status.owner, status.activity));
+            match self.shared.listed_owner(handover, key) {
+                Some(owner) if is_item => {
+                    Some((owner, known.map_or(Activity::Idle, |known| known.1)))
+                }
+                _ => known,
+            }
+        })?;
         let (last_error_at, last_error) = lock(&self.shared.faults).last_error(key).unzip();
         #[cfg(feature = "wal")]
         let oldest = self
@@ -211,8 +229,8 @@ impl<T> WorkerHandle<T> {
         #[cfg(not(feature = "wal"))]
         let oldest = None;
         Some(KeyReport {
-            owner: status.owner,
-            activity: status.activity,
+            owner,
+            activity,
             lag: oldest.as_ref().map_or(Duration::ZERO, Instant::elapsed),
             last_error,
             last_error_at,
@@ -293,6 +311,40 @@ impl<T> WorkerHandle<T> {
     /// Returns the counters of the worker's jobs.
     pub fn job_stats(&self) -> JobStats {
         *lock(&self.shared.stats)
+    }
+
+    /// Passes the keys of the items to the handover.
+    pub(super) fn select_keys(&self) {
+        if let Items::Table(items, _) = &*lock(&self.items) {
+            self.shared
+                .change(|handover, now| self.select(handover, now, items));
+        }
+    }
+
+    fn select(&self, handover: &mut Handover, now: Instant, items: &BTreeMap<Key, T>) {
+        let keys = items.keys().copied();
+        let keys = Vec::from_iter(keys.filter(|key| self.shared.selects(handover, *key)));
+        handover.set_keys(now, keys);
+    }
+
+    /// Lets a list decide which of the items run on this node, which is alone.
+    #[cfg(feature = "wal")]
+    pub(crate) fn set_list(&self, list: crate::membership::MemberList) {
+        self.shared.list.get_or_init(|| list);
+        self.select_keys();
+    }
+
+    /// Starts and stops keys whenever the list changes, if there is one.
+    #[cfg(feature = "wal")]
+    pub(crate) async fn follow_list(&self) -> std::convert::Infallible {
+        use crate::membership::Membership;
+
+        while let Some(list) = self.shared.list.get() {
+            let seen = list.view().epoch();
+            self.select_keys();
+            list.changed(seen).await;
+        }
+        std::future::pending().await
     }
 
     /// Sets the appends of a pipeline. They keep its log open, so a handle must not own them.

@@ -72,6 +72,7 @@ impl KeyState {
     ///
     /// Ask before each step. After the key has come to this member, the first call may have to ask the others, and is false
     /// until they have answered. While a member that lives cannot answer, as behind a blocked TCP port, it stays false.
+    /// Once it is true, the key stays here until its next owner reaches all members, unless this member leaves or fails.
     ///
     /// A member that is cut off alone notices that within 2.5 [watch intervals](crate::membership::Timing::watch_interval), before the
     /// others take its keys. Several members that are cut off together need as long as the others, so two owners can overlap

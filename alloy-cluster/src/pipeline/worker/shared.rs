@@ -1,7 +1,7 @@
 //! [`Shared`]: the handover of a worker, which its session, its handles, its jobs and the driver use.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Instant;
 
 use tokio::sync::{Notify, mpsc};
@@ -9,12 +9,13 @@ use tokio::sync::{Notify, mpsc};
 use super::JobStats;
 use super::faults::Faults;
 use crate::handover::driver::Group;
-use crate::handover::{Activity, Event, Handover, StepLimits};
+use crate::handover::{Activity, Event, Handover, HandoverOptions, StepLimits};
 pub(super) use crate::lock::lock;
-use crate::membership::ClusterEvent;
 use crate::membership::net::{Cluster, Incoming};
+use crate::membership::{ClusterEvent, MemberList, Membership, NodeName};
 #[cfg(feature = "wal")]
 use crate::pipeline::outbox::Lags;
+use crate::sharding::{Key, Rendezvous};
 use crate::worker_report::{WorkerReport, WorkerReportKind};
 
 pub(crate) struct Shared {
@@ -31,13 +32,18 @@ pub(crate) struct Shared {
     pub(super) changed: Notify,
     /// The queue for messages about backlogs, if this is the worker of a pipeline.
     pub(super) backlogs: OnceLock<mpsc::Sender<Incoming>>,
+    /// The list that decides which keys run here, if the node is alone and the members do not gossip.
+    pub(super) list: OnceLock<MemberList>,
     /// True once the worker has no jobs and starts none.
     has_ended: AtomicBool,
 }
 
 impl Shared {
-    pub(super) fn new(name: &str, cluster: Cluster, mut handover: Handover) -> Shared {
+    pub(super) fn new(name: &str, cluster: Cluster) -> Shared {
+        let (me, options) = (cluster.node().name.clone(), HandoverOptions::default());
+        let mut handover = Handover::new(me, options, Arc::new(Rendezvous));
         handover.limit_steps(StepLimits::WORKER);
+        handover.answer_leaders();
         Shared {
             name: name.to_owned(),
             cluster,
@@ -48,6 +54,7 @@ impl Shared {
             lags: OnceLock::new(),
             changed: Notify::new(),
             backlogs: OnceLock::new(),
+            list: OnceLock::new(),
             has_ended: AtomicBool::new(false),
         }
     }
@@ -57,6 +64,19 @@ impl Shared {
         let result = self.with_handover(|handover| change(handover, Instant::now()));
         self.cluster.workers.wake_driver();
         result
+    }
+
+    /// Returns the owner of a key among the members of the list, or `None` without a list.
+    pub(super) fn listed_owner(&self, handover: &Handover, key: Key) -> Option<Option<NodeName>> {
+        let view = self.list.get()?.view();
+        let owner = handover.sharder().owner(key, &view);
+        Some(owner.map(|index| view.members()[index].node.name.clone()))
+    }
+
+    /// Returns true if the handover has to know the key. With a list, it knows only the keys of this member.
+    pub(super) fn selects(&self, handover: &Handover, key: Key) -> bool {
+        self.listed_owner(handover, key)
+            .is_none_or(|owner| owner.as_ref() == Some(self.cluster.me()))
     }
 
     pub(super) fn report(&self, kind: WorkerReportKind) {

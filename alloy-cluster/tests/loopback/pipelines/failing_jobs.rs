@@ -2,7 +2,7 @@
 
 use std::future::{pending, ready};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use alloy_cluster::delivery::{DeliveryStatus, Inability};
 use alloy_cluster::{Key, Output, StopSignal};
@@ -14,6 +14,9 @@ use super::world::{TABLES, World, build, wait_until};
 
 /// The time after which the keys of a member whose jobs fail would have moved.
 const MOVE_TIME: Duration = Duration::from_secs(25);
+
+/// A key that belongs to the member "b" beside "a".
+const KEY_OF_B: Key = 1;
 
 /// Returns the error of a member's job, if it has one.
 type Rule = fn(&str, Key) -> Result<(), String>;
@@ -135,4 +138,31 @@ async fn one_key_whose_job_fails_moves_nothing() {
         _ => Ok(()),
     });
     assert_eq!(failing.await, 1);
+}
+
+#[tokio::test]
+async fn the_only_key_leaves_a_member_whose_job_fails_for_an_idle_one() {
+    let (world, mut tasks) = (World::with_rows(0), JoinSet::new());
+    let rule = Arc::new(Mutex::<Rule>::new(|_, _| Ok(())));
+    let (mut addresses, mut statuses) = (Vec::new(), Vec::new());
+    for name in ["a", "b"] {
+        let builder = world.builder(name).with_join(&addresses).with_positions();
+        let pipeline = builder.build([(KEY_OF_B, ())]).await.unwrap();
+        addresses.push(pipeline.cluster().node().address);
+        statuses.push(pipeline.status());
+        let rule = rule.clone();
+        let job = move |(), output, stop| follow(name, rule.clone(), output, stop);
+        let run = pipeline.try_run(job, |_| ready(true), pending::<()>());
+        tasks.spawn(async { _ = run.await });
+    }
+    let stored = |index: usize| statuses[index].borrow().stored_records;
+    // The first member has delivered for a moment, which has to be forgotten.
+    wait_until("b has delivered for 13 s", || stored(1) > 65).await;
+    let (before, began) = (stored(0), Instant::now());
+    *rule.lock().unwrap() = |name, _| match name {
+        "b" => Err("connection refused".to_owned()),
+        _ => Ok(()),
+    };
+    wait_until("a delivers", || stored(0) > before).await;
+    assert!(began.elapsed() < Duration::from_secs(30));
 }

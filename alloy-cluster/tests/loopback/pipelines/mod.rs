@@ -8,11 +8,13 @@
 //! | `positions.rs` | sources that change, and failures of jobs |
 //! | `failing_jobs.rs` | members whose jobs keep failing |
 //! | `single_keys.rs` | the report on one key, changes of one item, and the back-off of a job |
+//! | `own_parts.rs` | a list of members, a sharder, and logs of the program |
 //! | `sinks.rs` | results by key, parallel requests, and keys that fail |
 #![allow(clippy::unwrap_used)]
 
 mod failing_jobs;
 mod losses;
+mod own_parts;
 mod positions;
 mod single_keys;
 mod sinks;

@@ -4,6 +4,7 @@ use std::net::UdpSocket;
 use std::time::Duration;
 
 use alloy_cluster::delivery::AppendError;
+use alloy_cluster::delivery::PipelineBuilder;
 use alloy_cluster::membership::ProblemKind;
 use alloy_cluster::{
     Departure, Error, Key, KeyRing, Membership, Outgoing, Output, Pipeline, StopSignal,
@@ -45,7 +46,7 @@ async fn two_pipelines_share_a_node_that_outlives_the_one_that_has_bound_it() {
     let mut owners = tables.cluster(["a", "b"], |builder| builder).await;
     let mut guests = Vec::new();
     for (name, owner) in ["a", "b"].into_iter().zip(&owners) {
-        let builder = Pipeline::builder("views", folder.path().join(name));
+        let builder = Pipeline::builder("views", folder.path().join(name)).with_copies();
         guests.push(
             views
                 .start(builder.with_cluster(owner.cluster.clone()))
@@ -85,7 +86,9 @@ async fn a_folder_in_use_and_a_member_without_a_name_are_refused() {
     assert!(matches!(error, Error::Store { .. }), "{error}");
 
     let folder = tempfile::tempdir().unwrap();
-    let nameless = Pipeline::builder("tables", folder.path()).with_join(["127.0.0.1:1"]);
+    let nameless = Pipeline::builder("tables", folder.path())
+        .with_copies()
+        .with_join(["127.0.0.1:1"]);
     let error = nameless.build([(0, ())]).await.unwrap_err();
     assert!(error.to_string().contains("with_node"), "{error}");
 }
@@ -191,4 +194,26 @@ async fn only_members_with_another_mode_are_a_problem() {
         has_problem(&members[2]) && members[..2].iter().any(has_problem)
     })
     .await;
+}
+
+#[tokio::test]
+async fn only_jobs_that_ask_for_it_do_not_wait_for_the_members_from_before_a_restart() {
+    let restart = async |choose: fn(PipelineBuilder) -> PipelineBuilder| {
+        let world = World::with_rows(10);
+        let members = world.cluster(["a", "b"], choose).await;
+        // A member saves the list of the others within seconds.
+        sleep(Duration::from_secs(3)).await;
+        drop(members);
+        sleep(Duration::from_secs(1)).await;
+        let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let builder = world.builder("a").with_join([silent.local_addr().unwrap()]);
+        let a = world.start(choose(builder)).await;
+        sleep(Duration::from_secs(8)).await;
+        a.status().owned_keys
+    };
+    let owned = tokio::join!(
+        restart(PipelineBuilder::with_unknown_progress),
+        restart(|builder| builder)
+    );
+    assert_eq!(owned, (TABLES, 0));
 }

@@ -5,9 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use alloy_cluster::delivery::{
-    DeliveryStatus, Directory, Ending, KeyResult, PipelineBuilder, Reply,
-};
+use alloy_cluster::delivery::{DeliveryStatus, Ending, KeyResult, PipelineBuilder, Reply};
 use alloy_cluster::{Cluster, Key, Outgoing, Output, Pipeline, StopSignal};
 use bytes::Bytes;
 use tempfile::TempDir;
@@ -59,14 +57,16 @@ impl World {
     }
 
     pub(super) fn builder(&self, name: &str) -> PipelineBuilder {
-        Pipeline::builder("tables", self.folder.path().join(name)).with_node(name, any_port())
+        Pipeline::builder("tables", self.folder.path().join(name))
+            .with_node(name, any_port())
+            .with_copies()
     }
 
     pub(super) async fn start(self: &Arc<Self>, builder: PipelineBuilder) -> Member {
         self.run(build(builder).await)
     }
 
-    pub(super) fn run(self: &Arc<Self>, pipeline: Pipeline<Directory>) -> Member {
+    pub(super) fn run(self: &Arc<Self>, pipeline: Pipeline) -> Member {
         let (cluster, status) = (pipeline.cluster(), pipeline.status());
         let (source, destination, name) = (self.clone(), self.clone(), cluster.node().name.clone());
         let job = move |_, output, stop| source.clone().read(output, stop);
@@ -187,7 +187,7 @@ impl Drop for Member {
     }
 }
 
-pub(super) async fn build(builder: PipelineBuilder) -> Pipeline<Directory> {
+pub(super) async fn build(builder: PipelineBuilder) -> Pipeline {
     let tables = (0..TABLES).map(|table| (table, table));
     builder.build(tables).await.unwrap()
 }
