@@ -29,7 +29,7 @@ use alloy_cluster::Key;
 
 use events::{EVENTS, Script};
 use model::{HANDOVER_BYTES, HANDOVER_TIME, Method, Model, PIN_BYTES};
-use outcome::Outcome;
+use outcome::{COLUMNS, Outcome};
 
 /// The numbers of members and of keys. Each real handover has a table of all keys, which limits their product.
 const SIZES: [(usize, usize); 2] = [(3, 300), (10, 10_000)];
@@ -59,20 +59,17 @@ fn main() -> std::io::Result<()> {
     if is_large {
         sizes.extend(LARGE_SIZES);
     }
-    print_head();
+    print_legend();
     for (members, keys) in sizes {
         let script = Script::new(members);
         let zipf_costs = Vec::from_iter((0..keys).map(|index| zipf(index, keys)));
-        for (kind, costs) in [("Zipf", zipf_costs), ("equal", vec![1.0; keys])] {
+        for (kind, costs) in [("uneven", zipf_costs), ("equal", vec![1.0; keys])] {
             let rows = run_methods(&script, &costs);
-            for (method, outcomes) in &rows {
-                let cells: Vec<String> = outcomes.iter().map(Outcome::to_string).collect();
-                let (method, cells) = (method.name(), cells.join(" | "));
-                println!("| {members} | {keys} | {kind} | {method} | {cells} |");
-            }
+            println!("\n## {members} members, {keys} keys with {kind} costs\n");
+            print_table(&rows);
             if let Some(path) = plot
                 .as_ref()
-                .filter(|_| (members, kind) == (PLOTTED, "Zipf"))
+                .filter(|_| (members, kind) == (PLOTTED, "uneven"))
             {
                 std::fs::write(path, plot::draw(&rows))?;
             }
@@ -80,24 +77,38 @@ fn main() -> std::io::Result<()> {
     }
     if !is_large {
         println!(
-            "\nWith `-- --large`, the table also has 100 and 1,000 members. That takes more than half an hour of CPU time."
+            "\nWith `-- --large`, there are also tables for 100 and 1,000 members. That takes more than half an hour of CPU time."
         );
     }
     Ok(())
 }
 
-fn print_head() {
+fn print_legend() {
     println!(
-        "Each cell: keys moved / the fewest possible, busiest / mean, time until the last move, bytes until then.\n\
-         The fewest possible are the keys of one equal share, for each member that comes or goes.\n\
-         Plain figures are measured on the simulated network: a message takes up to 5 ms, a key stops within 300 ms,\n\
-         and its state of 8 bytes is copied every 4 s. Their bytes are all traffic, with these copies.\n\
-         Figures with ≈ are ASSUMED in part: no handover runs, and no state is copied. Each change is charged {HANDOVER_TIME:?},\n\
-         each move {HANDOVER_BYTES} bytes, and each announced pin {PIN_BYTES} bytes.\n"
+        "Each row is one change of the members, with one method of sharing the keys. Less is better.\n\n\
+         - keys moved: the keys that have got another owner.\n\
+         - fewest possible: the keys of one equal share, for each member that comes or goes.\n\
+         - busiest member: its load afterwards. The mean of all members is 100 %.\n\
+         - time, traffic: until the last key has moved. A message takes up to 5 ms, and a key stops within 300 ms.\n  \
+         The traffic includes a copy of each key's state (8 bytes) every 4 s.\n\
+         - ≈ marks an estimate, for which no handover runs: {HANDOVER_TIME:?} for each change, {HANDOVER_BYTES} bytes for each move,\n  \
+         and {PIN_BYTES} bytes for announcing a key that has moved for its cost."
     );
-    let events = EVENTS.join(" | ");
-    println!("| members | keys | costs | method | {events} |");
-    println!("| --- | --- | --- | --- | --- | --- | --- | --- |");
+}
+
+fn print_table(rows: &[(Method, Vec<Outcome>)]) {
+    let head = format!("| {:<15} | {:<20} | {COLUMNS} |", "change", "method");
+    let rule = head.replace(|sign| sign != '|', "-");
+    println!("{head}\n{rule}");
+    for (index, event) in EVENTS.iter().enumerate() {
+        for (method, outcomes) in rows {
+            println!(
+                "| {event:<15} | {:<20} | {} |",
+                method.name(),
+                outcomes[index]
+            );
+        }
+    }
 }
 
 /// Runs each method in a thread.

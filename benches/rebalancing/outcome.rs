@@ -1,9 +1,13 @@
-//! [`Outcome`]: the figures of one event, and their cell in the table.
+//! [`Outcome`]: the figures of one event, and their cells in the table.
 
 use std::fmt;
 use std::time::Duration;
 
 use super::bytes;
+
+/// The heads of the columns that an [`Outcome`] displays.
+pub(crate) const COLUMNS: &str =
+    "keys moved | fewest possible | busiest member |     time |   traffic";
 
 /// The result of one event.
 #[derive(Clone, Copy, Default)]
@@ -36,11 +40,12 @@ impl fmt::Display for Outcome {
         let mark = if self.is_assumed { "≈" } else { "" };
         write!(
             f,
-            "{:.2}, {:.2}, {mark}{:.1} s, {mark}{}",
-            self.moves_ratio(),
-            self.busiest,
-            self.time.as_secs_f64(),
-            bytes(self.bytes)
+            "{:>10} | {:>15.0} | {:>14} | {:>8} | {:>9}",
+            self.moved,
+            self.fewest,
+            format!("{:.0} %", 100.0 * self.busiest),
+            format!("{mark}{:.1} s", self.time.as_secs_f64()),
+            format!("{mark}{}", bytes(self.bytes))
         )
     }
 }
