@@ -33,7 +33,7 @@ fuzz_target!(|packets: Vec<(u8, u64, Vec<u8>)>| {
     let mut now = Instant::now();
     let mut open = fuzzed_node(now);
     let mut sealed = fuzzed_node(now);
-    sealed.set_keys(Some(KeyRing::new(NonZeroU8::MIN, [7; 32])));
+    sealed.set_key_ring(Some(KeyRing::new(NonZeroU8::MIN, [7; 32])));
     let before = sealed.view().digest();
     for (kind, digest, payload) in packets.iter().take(64) {
         take(&mut open, now, payload);

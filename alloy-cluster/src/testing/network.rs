@@ -388,7 +388,7 @@ impl Network {
     /// Changes the keys of one node.
     pub fn set_keys(&mut self, name: &str, keys: Option<KeyRing>) {
         if let Some(node) = self.nodes.get_mut(&NodeName::from(name)) {
-            node.swim.set_keys(keys);
+            node.swim.set_key_ring(keys);
         }
     }
 

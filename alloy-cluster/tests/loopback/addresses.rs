@@ -4,7 +4,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use alloy_cluster::{Cluster, ClusterConfig, Hint, LinkListen, Membership, Node, bind};
+use alloy_cluster::membership::Hint;
+use alloy_cluster::{Cluster, ClusterConfig, LinkListen, Membership, Node, bind};
 use bytes::Bytes;
 use tokio::task::JoinHandle;
 

@@ -279,7 +279,7 @@ pub(crate) enum Command {
         payload: Bytes,
     },
     Accept(TcpStream),
-    SetKeys(Option<KeyRing>, oneshot::Sender<()>),
+    SetKeyRing(Option<KeyRing>, oneshot::Sender<()>),
 }
 
 /// The handle to a running node. It is cheap to clone, and all clones refer to the same node.
@@ -367,7 +367,7 @@ impl Cluster {
     /// Replaces the keys for encryption while the node runs, and returns once the new keys are in use. [`KeyRing`]
     /// describes how a cluster changes its keys without interruption.
     pub async fn set_key_ring(&self, keys: Option<KeyRing>) {
-        self.ask(|done| Command::SetKeys(keys, done)).await;
+        self.ask(|done| Command::SetKeyRing(keys, done)).await;
     }
 
     /// Waits until the cluster has at least `wanted` members, this node included, but at most for

@@ -321,9 +321,9 @@ impl Driver {
                 self.push_frame(&to, Frame::Message { channel, payload });
             }
             Command::Accept(stream) => self.receive_link(stream),
-            Command::SetKeys(keys, done) => {
+            Command::SetKeyRing(keys, done) => {
                 self.keys.replace(keys.clone());
-                self.swim.set_keys(keys);
+                self.swim.set_key_ring(keys);
                 let _gone = done.send(());
             }
             Command::Leave(done) => self.leave(done),

@@ -258,7 +258,7 @@ impl Swim {
 
     /// Replaces the keys. The next packet is encrypted with the new ring. Packets that only the old ring can
     /// decrypt are refused from now on.
-    pub fn set_keys(&mut self, keys: Option<KeyRing>) {
+    pub fn set_key_ring(&mut self, keys: Option<KeyRing>) {
         let was_open = self.sealer.is_open();
         self.sealer.set_keys(keys);
         if self.sealer.is_open() && !was_open {
