@@ -23,7 +23,7 @@ use std::time::Instant;
 use super::ability::Ability;
 use super::machine::Handover;
 use super::members::Members;
-use crate::membership::{NodeName, Phase};
+use crate::membership::{Lease, NodeName, Phase};
 use crate::sharding::Key;
 
 /// The answers for the keys whose jobs have asked for a majority. Each map has at most the keys of the table.
@@ -34,6 +34,8 @@ pub(super) struct Consents {
     led: BTreeMap<Key, usize>,
     /// The keys of this node that another member still leads.
     candidacies: BTreeMap<Key, Candidacy>,
+    /// The number of rejoins in the last lease.
+    rejoins: u64,
 }
 
 /// The members that have answered, and the time at which the others are asked again.
@@ -63,7 +65,7 @@ impl Consents {
         self.candidacies.remove(&key);
     }
 
-    /// Forgets the answers, which were those of another view.
+    /// Forgets the answers, which are outdated.
     pub(super) fn clear(&mut self) {
         self.rounds.clear();
         self.candidacies.clear();
@@ -72,9 +74,15 @@ impl Consents {
 
 impl Handover {
     /// Returns true if this node acts on the key with the consent of all members of a view, and its view has had more than half
-    /// of `size` members since then. Otherwise the call asks the members whose answers are missing.
+    /// of `size` members since then, and this node was not declared down. Otherwise the call asks the members whose answers are missing.
     #[doc(hidden)]
-    pub fn has_consent(&mut self, now: Instant, key: Key, size: usize) -> bool {
+    pub fn has_consent(&mut self, now: Instant, key: Key, size: usize, lease: &Lease) -> bool {
+        if lease.rejoins > self.consents.rejoins {
+            // IMPORTANT: While this node counted as down, another one may have got the consent of the rest.
+            self.consents.rejoins = lease.rejoins;
+            self.consents.clear();
+            self.table.limit_consenting(1);
+        }
         let has_consent = self.gather_consent(now, key, size);
         if has_consent {
             self.consents.led.insert(key, size);

@@ -25,6 +25,8 @@ pub struct Lease {
     pub(crate) interruptions: u64,
     /// The time of the last interruption.
     pub(crate) interrupted_at: Option<Instant>,
+    /// The number of times that this node has learned that the others had declared it down.
+    pub(crate) rejoins: u64,
     pub(crate) has_met_members: bool,
     /// The time at which the last packet of another member arrived.
     pub(crate) heard: Instant,

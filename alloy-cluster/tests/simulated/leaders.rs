@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use alloy_cluster::testing::{Network, NetworkOptions};
-use alloy_cluster::{Key, Phase};
+use alloy_cluster::{Key, NodeName, Phase};
 
 const KEYS: Key = 12;
 const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
@@ -13,6 +13,8 @@ const SEEDS: std::ops::Range<u64> = 0..4;
 struct Election {
     network: Network,
     size: usize,
+    /// True if a living member that another one has declared dead does not count. It leads until it learns of that.
+    skips_declared_dead: bool,
 }
 
 impl Election {
@@ -24,7 +26,11 @@ impl Election {
 
     fn on(mut network: Network, size: usize) -> Self {
         NAMES[..size].iter().for_each(|name| network.start(name));
-        let mut election = Election { network, size };
+        let mut election = Election {
+            network,
+            size,
+            skips_declared_dead: false,
+        };
         election.run(10);
         election.assert_one_each();
         election
@@ -34,11 +40,16 @@ impl Election {
     fn leaders(&mut self) -> Vec<usize> {
         let mut counts = vec![0; KEYS as usize];
         for name in self.network.names() {
+            let lacks_it =
+                |other: &NodeName| self.network.view(other.as_str()).member(&name).is_none();
+            if self.skips_declared_dead && self.network.names().iter().any(lacks_it) {
+                continue;
+            }
             let lease = self.network.swim(name.as_str()).lease();
             self.network.with_handover(name.as_str(), |handover, now| {
                 for key in (0..KEYS).filter(|_| lease.cut_off_since(now).is_none()) {
                     let leads = handover.may_act(now, key, &lease)
-                        && handover.has_consent(now, key, self.size);
+                        && handover.has_consent(now, key, self.size, &lease);
                     counts[key as usize] += usize::from(leads);
                 }
             });
@@ -69,8 +80,9 @@ impl Election {
     }
 
     fn keys_led_by(&mut self, name: &str) -> usize {
+        let lease = self.network.swim(name).lease();
         self.network.with_handover(name, |handover, now| {
-            let leads = |key: &Key| handover.has_consent(now, *key, self.size);
+            let leads = |key: &Key| handover.has_consent(now, *key, self.size, &lease);
             (0..KEYS).filter(leads).count()
         })
     }
@@ -112,17 +124,32 @@ fn a_member_that_restarts_in_a_partial_partition_is_no_second_leader() {
 #[test]
 fn a_key_that_ran_twice_gives_no_consent_to_its_next_owner() {
     for seed in SEEDS {
-        let mut election = Election::settled(seed, 5);
-        for other in ["b", "c"] {
-            election.separate("a", other);
-        }
-        election.restart("b");
-        election.network.set_phase("b", Phase::Leaving);
-        election.run(15);
-        election.network.crash("d");
-        election.run(15);
-        assert!(election.does_a_key_run_twice(), "seed {seed}");
+        let network = Network::new(NetworkOptions::healthy(seed), KEYS);
+        move_keys_that_run_twice(Election::on(network, 5));
     }
+}
+
+#[test]
+fn a_leader_that_was_declared_dead_is_no_second_one_after_its_return() {
+    for seed in SEEDS {
+        // The death of "d" can leave "a" without a member that vouches for it.
+        move_keys_that_run_twice(Election {
+            skips_declared_dead: true,
+            ..Election::settled(seed, 5)
+        });
+    }
+}
+
+fn move_keys_that_run_twice(mut election: Election) {
+    for other in ["b", "c"] {
+        election.separate("a", other);
+    }
+    election.restart("b");
+    election.network.set_phase("b", Phase::Leaving);
+    election.run(15);
+    election.network.crash("d");
+    election.run(15);
+    assert!(election.does_a_key_run_twice());
 }
 
 #[test]

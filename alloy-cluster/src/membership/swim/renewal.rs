@@ -63,6 +63,7 @@ impl Swim {
         // A stall of 1.5 watch intervals plus the suspicion time is tolerated. Half an interval is the margin.
         let duration = self.timing.watch_interval + self.timing.suspicion;
         Lease {
+            rejoins: self.stats.rejoins,
             renewed: self.renewal.renewed,
             duration: (self.view.members().len() > 1).then_some(duration),
             stall_min: self.timing.watch_interval,

@@ -80,14 +80,15 @@ impl KeyState {
     pub fn has_majority(&self, size: usize) -> bool {
         let cluster = &self.shared.cluster;
         // A member that hears nobody keeps its view for a while.
-        let members = match cluster.lease().cut_off_since(Instant::now()) {
+        let lease = cluster.lease();
+        let members = match lease.cut_off_since(Instant::now()) {
             Some(_) => 1,
             None => cluster.view().members().len(),
         };
         members > size / 2
             && self.shared.with_handover(|handover| {
-                let has_consent =
-                    !self.signal.is_over() && handover.has_consent(Instant::now(), self.key, size);
+                let has_consent = !self.signal.is_over()
+                    && handover.has_consent(Instant::now(), self.key, size, &lease);
                 if !has_consent {
                     cluster.workers.wake_driver();
                 }
