@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `world.rs` | tables, a destination, and members that relay between them |
 //! | `starts.rs` | restarts, shared nodes, and unknown progress |
+//! | `stored.rs` | the folder of an earlier release |
 //! | `losses.rs` | lost disks, and the status |
 //! | `positions.rs` | sources that change, and failures of jobs |
 //! | `failing_jobs.rs` | members whose jobs keep failing |
@@ -19,4 +20,5 @@ mod positions;
 mod single_keys;
 mod sinks;
 mod starts;
+mod stored;
 pub(crate) mod world;
