@@ -12,8 +12,9 @@ use std::path::Path;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use alloy_cluster::delivery::AppendError;
+use alloy_cluster::delivery::{AppendError, DeliveryStatus};
 use alloy_cluster::{Key, Outgoing, Output, Pipeline, StableKey, StopSignal};
+use tokio::time::timeout;
 
 use journal::Journal;
 
@@ -22,12 +23,17 @@ const READINGS: u64 = 100;
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
     let folder = tempfile::tempdir()?;
-    let left = run(folder.path(), async |_| false).await?;
+    let left = run(
+        folder.path(),
+        async |_| false,
+        |status| status.backlog_records,
+    )
+    .await?;
     println!("the sink was away, so {left} records wait in the journal");
 
     let stored = Mutex::new(Vec::new());
     let sink = async |records| stored.lock().map(|mut all| all.extend(records)).is_ok();
-    run(folder.path(), sink).await?;
+    run(folder.path(), sink, |status| status.stored_records).await?;
     let stored: Vec<Outgoing> = stored.into_inner()?;
     println!("after a restart, the sink has {} records", stored.len());
     assert_eq!(left, READINGS);
@@ -35,10 +41,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Runs a member until it has taken all readings. Returns the number of records that it could not deliver.
+/// Runs a member until `count` has reached the number of readings. Returns the number of records that it could not deliver.
 async fn run<A: Future<Output = bool>>(
     folder: &Path,
     sink: impl Fn(Vec<Outgoing>) -> A,
+    count: fn(&DeliveryStatus) -> u64,
 ) -> Result<u64, Box<dyn Error>> {
     let pipeline = Pipeline::builder("sensors", folder)
         .with_copies()
@@ -47,9 +54,8 @@ async fn run<A: Future<Output = bool>>(
         .await?
         .with_patience(Duration::from_secs(1));
     let mut status = pipeline.status();
-    let until =
-        status.wait_for(|status| status.backlog_records + status.stored_records >= READINGS);
-    let until = async { drop(until.await) };
+    let until = status.wait_for(|status| count(status) >= READINGS);
+    let until = timeout(Duration::from_secs(60), async { drop(until.await) });
     Ok(pipeline.try_run(measure, sink, until).await?.records_left)
 }
 
