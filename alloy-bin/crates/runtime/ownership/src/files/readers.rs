@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use alloy_cluster::{Incoming, NodeName};
+use alloy_cluster::NodeName;
+use alloy_cluster::network::Incoming;
 use bytes::{Buf as _, BufMut as _, Bytes};
 
 use crate::lock::lock;

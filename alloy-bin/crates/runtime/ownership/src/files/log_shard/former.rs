@@ -7,7 +7,8 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use alloy_cluster::{Activity, StateFile};
+use alloy_cluster::handovers::Activity;
+use alloy_cluster::jobs::StateFile;
 use bytes::Bytes;
 
 use super::choice::choose;
