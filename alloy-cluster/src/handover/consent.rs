@@ -189,10 +189,38 @@ impl Handover {
 }
 
 /// Returns the other members that have not answered. A joining member acts on no key, and may not read its messages yet.
+/// One whose phase has not arrived may be the leader.
 fn missing<'a>(members: &'a Members, answered: &BTreeSet<NodeName>) -> Vec<&'a NodeName> {
     let all = members.view().members().iter();
-    all.filter(|member| member.phase != Phase::Joining)
+    all.filter(|member| !members.view().is_surely_joining(member))
         .map(|member| &member.node.name)
         .filter(|name| *name != members.me() && !answered.contains(name))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::handover::HandoverOptions;
+    use crate::membership::{Member, Node, View};
+    use crate::sharding::Rendezvous;
+
+    #[test]
+    fn a_member_whose_phase_is_unknown_has_to_answer_but_a_joining_one_does_not() {
+        let member = |name: &str| Member::new(Node::new(name, ([10, 0, 0, 1], 1).into()));
+        let view = View::new(1, ["me", "joining", "unknown"].map(member).into());
+        let view = view.with_unknown(|node| node.name == "unknown".into());
+        let mut handover = Handover::new(
+            "me".into(),
+            HandoverOptions::default(),
+            Arc::new(Rendezvous),
+        );
+        handover.set_view(Instant::now(), Arc::new(view));
+        assert_eq!(
+            missing(&handover.members, &BTreeSet::new()),
+            [&NodeName::from("unknown")]
+        );
+    }
 }

@@ -83,6 +83,8 @@ pub(crate) struct Content {
     digest: u64,
     /// The highest version of the protocol that each member speaks. Empty if nothing is known about it.
     versions: Vec<u8>,
+    /// The members whose attributes have not arrived. They count as joining, but may be active.
+    unknown: Vec<NodeName>,
 }
 
 impl View {
@@ -106,6 +108,7 @@ impl View {
             name_hashes,
             digest,
             versions: Vec::new(),
+            unknown: Vec::new(),
         });
         View {
             epoch,
@@ -120,6 +123,22 @@ impl View {
         let content = Arc::make_mut(&mut self.content);
         content.versions = content.members.iter().map(version).collect();
         self
+    }
+
+    /// Adds the members whose attributes have not arrived.
+    pub(crate) fn with_unknown(mut self, is_unknown: impl Fn(&Node) -> bool) -> Self {
+        let content = Arc::make_mut(&mut self.content);
+        let nodes = content.members.iter().map(|member| &member.node);
+        content.unknown = nodes
+            .filter(|node| is_unknown(node))
+            .map(|node| node.name.clone())
+            .collect();
+        self
+    }
+
+    /// Returns true if the member has itself said that it is joining.
+    pub(crate) fn is_surely_joining(&self, member: &Member) -> bool {
+        member.phase == Phase::Joining && !self.content.unknown.contains(&member.node.name)
     }
 
     /// Returns true if the member with that name understands messages of that version of the protocol. Release 0.1.0

@@ -42,6 +42,10 @@ impl Swim {
                 }
                 _ => self.speaks.lowest,
             })
+            .with_unknown(|node| {
+                let is_other_life = |known: &Arc<Attributes>| known.incarnation != node.incarnation;
+                node.name != self.mine.name && known.get(&node.name).is_none_or(is_other_life)
+            })
         });
         self.follow(now, &next, &identities);
         if next.content == self.view.content {
