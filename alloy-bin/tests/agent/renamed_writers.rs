@@ -45,12 +45,16 @@ struct World {
 }
 
 impl World {
-    /// Returns an agent whose writers all have a backlog, and its numbers of items.
-    fn with_backlogs() -> (World, Process, [f64; 6]) {
-        let world = World {
+    fn new() -> Self {
+        World {
             folder: tempfile::tempdir().expect("a folder"),
             addresses: free_addresses(2 * PLACES.len()).expect("free ports"),
-        };
+        }
+    }
+
+    /// Returns an agent whose writers all have a backlog, and its numbers of items.
+    fn with_backlogs() -> (World, Process, [f64; 6]) {
+        let world = World::new();
         let file = world.folder.path().join("app.txt");
         fs::write(&file, "one\ntwo\n").expect("a writable folder");
         let sources = SOURCES.replace("FILE", &file.display().to_string());
@@ -205,4 +209,37 @@ fn other_tenant_or_url_gets_no_backlog() {
     world.configure("agent", &writers("new", "a"), 0);
     agent.start_again().expect("it starts");
     world.expect_delivery(&agent, "new", backlogs);
+}
+
+#[test]
+fn tenant_of_an_auth_component_that_keeps_its_name_gets_no_backlog() {
+    let name = "otelcol.exporter.otlphttp";
+    let config = |label: &str, tenant: &str| {
+        let auth = format!(
+            r#"otelcol.auth.headers "all" {{; header {{; key = "X-Scope-OrgID"; value = "{tenant}"; }}; }}; "#
+        );
+        auth + &format!(
+            r#"{name} "{label}" {{; client {{; endpoint = "http://OTLP"; auth = otelcol.auth.headers.all.handler; }}; }}; "#
+        )
+    };
+    for (tenant, expected) in [("a", 2.0), ("b", 0.0)] {
+        let world = World::new();
+        let file = world.folder.path().join("app.txt");
+        fs::write(&file, "one\ntwo\n").expect("a writable folder");
+        let source = format!(
+            r#"loki.source.file "all" {{; targets = [{{"__path__" = {file:?}}}]; forward_to = [otelcol.receiver.loki.all.receiver]; }}
+            otelcol.receiver.loki "all" {{; output {{ logs = [{name}.old.input] }}; }}; "#
+        );
+        world.configure("agent", &(source + &config("old", "a")), 0);
+        let agent = world.start("agent");
+        until("the exporter has a backlog", [&agent], || {
+            items(&agent, "waiting_items", name, "old") == 2.0
+        });
+        world.configure("agent", &config("new", tenant), 0);
+        reload(&agent);
+        assert_eq!(world.has_wal(name, "old"), tenant == "b");
+        until("the new exporter shows its backlog", [&agent], || {
+            items(&agent, "waiting_items", name, "new") == expected
+        });
+    }
 }

@@ -35,6 +35,9 @@ fn publish(credentials: &impl Credentials, exports: &Exports) -> anyhow::Result<
 impl<C: Credentials> Component for Authentication<C> {
     const NAME: &str = C::NAME;
     const EXPORTS: &'static [ExportType] = &[("handler", Handler::placeholder)];
+    /// IMPORTANT: a new exporter has to be built with the new handler. With the old one, it would get the backlog of
+    /// a removed exporter for another tenant.
+    const EXPORTS_DATA: bool = true;
     type Arguments = C;
 
     fn build(arguments: C, context: Context) -> anyhow::Result<Self> {
