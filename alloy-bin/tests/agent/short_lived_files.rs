@@ -48,5 +48,6 @@ async fn new_files_in_new_folders_are_read_before_the_next_search() {
                 })
             });
         }
+        fs::remove_dir_all(&logs).expect("a writable folder");
     }
 }

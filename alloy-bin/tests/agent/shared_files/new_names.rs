@@ -1,4 +1,4 @@
-//! New names of the components that read shared files.
+//! New names of shared files and of their components.
 
 use super::*;
 
@@ -69,4 +69,54 @@ async fn renamed_components_continue_after_an_outage_and_a_restart_and_a_second_
     cluster
         .until("the second component reads all lines", has_all_twice)
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "a long drill in real time"]
+async fn files_that_are_rotated_within_the_glob_are_read_once_and_a_similar_file_is_read_whole() {
+    let mut cluster = Cluster::start().await;
+    // The glob gives the files other paths, under which they are read from their beginning.
+    for file in &cluster.files {
+        fs::write(file.path(), "").unwrap();
+    }
+    for member in 0..NAMES.len() {
+        cluster.edit(member, |text| {
+            let text = text.replace("tail_from_end = true", "");
+            let (_, rest) = text.split_once("forward_to").unwrap();
+            let globs = r#"targets = [{ "__path__" = "/proc/self/cwd/logs/*", "job" = "a" }]"#;
+            format!("loki.source.file \"globs\" {{\n{globs}\nfile_match {{ enabled = true }}\nforward_to{rest}")
+        });
+        cluster.agents[member].hang_up().unwrap();
+    }
+    let is_ready = |cluster: &Cluster| {
+        let all = format!("{FOLLOWED}all\"");
+        (0..NAMES.len()).all(|member| cluster.metric(member, &all) == 0) && cluster.is_shared()
+    };
+    cluster
+        .until("only the new component reads", is_ready)
+        .await;
+    write_for(&mut cluster, Duration::from_secs(3)).await;
+    cluster.write_and_check().await;
+    let logs = cluster.folder.path().join("logs");
+    for round in 1..=2 {
+        for (index, file) in cluster.files.iter_mut().enumerate() {
+            // The numbers of the earlier files rise, as with logrotate.
+            let numbered = |number: usize| logs.join(format!("{index}.log.{number}"));
+            if round == 2 {
+                fs::rename(numbered(1), numbered(3)).unwrap();
+            }
+            fs::rename(file.rotate().unwrap(), numbered(1)).unwrap();
+        }
+        wait_for_files(&mut cluster, "globs", FILES * (round + 1)).await;
+        write_for(&mut cluster, Duration::from_secs(10)).await;
+        cluster.write_and_check().await;
+    }
+    // This file has a rotated name and the same bytes as one that was read, but it is another one.
+    fs::copy(logs.join("0.log.1"), logs.join("0.log.4")).unwrap();
+    let text = fs::read_to_string(logs.join("0.log.4")).unwrap();
+    let is_read = |cluster: &Cluster| {
+        let stored = cluster.stored();
+        text.lines().all(|line| stored[line].len() == 2)
+    };
+    cluster.until("the other file is read whole", is_read).await;
 }
