@@ -139,6 +139,8 @@ alloy:
     readOnlyRootFilesystem: auto
     capabilities:
       drop: auto
+  # -- The container's resizePolicy. The agent reads its memory limit only at the start.
+  resizePolicy: []
   # -- The container's resources. These requests are lowered to a smaller limit.
   resources:
     requests:
@@ -164,6 +166,8 @@ image:
   tag: null
   # -- `sha256:...`, instead of the tag.
   digest: null
+  # -- This has no effect, because there is one image.
+  distroless: false
   # -- The pull policy.
   pullPolicy: IfNotPresent
   # -- The names of pull Secrets.
@@ -222,6 +226,8 @@ controller:
   hostPID: false
   # -- The DNS policy; with `hostNetwork` it is ClusterFirstWithHostNet.
   dnsPolicy: ClusterFirst
+  # -- The pod's dnsConfig.
+  dnsConfig: {}
   # -- The time for a pod to stop. In a cluster, or on a volume that is deleted with it, the pod has all but 15 seconds to send
   # its data or hand it to other pods.
   terminationGracePeriodSeconds: 90
@@ -324,6 +330,8 @@ service:
   internalTrafficPolicy: Cluster
   # -- `Cluster` or `Local`, for traffic from outside.
   externalTrafficPolicy: Cluster
+  # -- The Service's trafficDistribution, such as `PreferClose`.
+  trafficDistribution: ""
   # -- Annotations.
   annotations: {}
 

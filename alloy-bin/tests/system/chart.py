@@ -52,7 +52,7 @@ CRDS = {
 }
 # Names of Alloy's chart that are taken and have no default of their own.
 WITHOUT_DEFAULT = re.compile(
-    r"configReloader\.(image|customArgs|resources|securityContext)"
+    r"configReloader\.(image|customArgs|resizePolicy|resources|securityContext)"
     r"|agent|enabled|controller\.autoscaling\.(enabled|minReplicas|maxReplicas|target\w+|scaleDown|scaleUp)|alloy\.resources\.\w+"
 )
 
@@ -681,7 +681,7 @@ def kubernetes_problems(text: str) -> list[str]:
         except (
             kubernetes_validate.ValidationError,
             kubernetes_validate.SchemaNotFoundError,
-            kubernetes_validate.VersionNotSupportedError,
+            kubernetes_validate.utils.VersionNotSupportedError,
         ) as error:
             problems.append(f"{thing['kind']} for {version}: {str(error)[:300]}")
     return problems

@@ -7,6 +7,7 @@ alloy:
 controller:
   type: deployment
   replicas: 3
+  dnsConfig: { options: [{ name: ndots, value: "2" }] }
 networkPolicy:
   enabled: true
 service:

@@ -237,6 +237,9 @@ lifecycle: {{- toYaml . | nindent 2 }}
 {{- with include "alloy.resources" . | fromYaml }}
 resources: {{- toYaml . | nindent 2 }}
 {{- end }}
+{{- with .Values.alloy.resizePolicy }}
+resizePolicy: {{- toYaml . | nindent 2 }}
+{{- end }}
 {{- with (include "alloy.security" . | fromYaml).agent }}
 securityContext: {{- toYaml . | nindent 2 }}
 {{- end }}

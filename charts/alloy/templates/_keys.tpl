@@ -7,17 +7,17 @@
   networkPolicy podMonitor rbac service serviceAccount serviceMonitor
 alloy: >-
   clustering command configMap discoveryScope enableHttpServerPort enableReporting envFrom extraArgs extraEnv extraPorts hostAliases
-  initialDelaySeconds lifecycle listenAddr listenPort listenScheme livenessProbe mounts readinessProbe resources securityContext
-  stabilityLevel stagedRollout startupFailureThreshold startupProbe storage storagePath timeoutSeconds uiPathPrefix
+  initialDelaySeconds lifecycle listenAddr listenPort listenScheme livenessProbe mounts readinessProbe resizePolicy resources
+  securityContext stabilityLevel stagedRollout startupFailureThreshold startupProbe storage storagePath timeoutSeconds uiPathPrefix
 alloy.clustering: enabled handover keysSecret name portName zoneAware zoneLabel
 alloy.clustering.keysSecret: generate key name
 alloy.configMap: check content create files folder key name tpl
 alloy.mounts: dockercontainers extra varlog
 alloy.resources: claims limits requests
 alloy.storage: emptyDirSizeLimit hostPath maxSize
-configReloader: customArgs enabled image resources securityContext
+configReloader: customArgs enabled image resizePolicy resources securityContext
 controller: >-
-  affinity autoscaling dnsPolicy enableStatefulSetAutoDeletePVC extraAnnotations extraContainers extraLabels hostNetwork hostPID
+  affinity autoscaling dnsConfig dnsPolicy enableStatefulSetAutoDeletePVC extraAnnotations extraContainers extraLabels hostNetwork hostPID
   initContainers minReadySeconds nodeSelector parallelRollout podAnnotations podDisruptionBudget podLabels priorityClassName replicas
   revisionHistoryLimit spread terminationGracePeriodSeconds tolerations topologySpreadConstraints type updateStrategy
   volumeClaimTemplates volumes
@@ -29,12 +29,12 @@ controller.autoscaling.vertical: enabled recommenders resourcePolicy updatePolic
 controller.podDisruptionBudget: enabled maxUnavailable minAvailable
 controller.volumes: extra
 crds: create
-image: digest pullPolicy pullSecrets registry repository tag
+image: digest distroless pullPolicy pullSecrets registry repository tag
 ingress: annotations enabled extraPaths faroPort hosts ingressClassName labels path pathType tls
 networkPolicy: egress enabled flavor ingress policyTypes
 podMonitor: additionalLabels enabled interval metricRelabelings relabelings tlsConfig
 rbac: clusterRules components create namespaces rules secrets
-service: annotations clusterIP enabled externalTrafficPolicy internalTrafficPolicy nodePort type
+service: annotations clusterIP enabled externalTrafficPolicy internalTrafficPolicy nodePort trafficDistribution type
 serviceAccount: additionalLabels annotations automountServiceAccountToken create name
 serviceMonitor: additionalLabels enabled interval metricRelabelings relabelings tlsConfig
 {{- end }}

@@ -63,6 +63,9 @@ spec:
   hostPID: true
   {{- end }}
   dnsPolicy: {{ and $controller.hostNetwork (eq $controller.dnsPolicy "ClusterFirst") | ternary "ClusterFirstWithHostNet" $controller.dnsPolicy }}
+  {{- with $controller.dnsConfig }}
+  dnsConfig: {{- toYaml . | nindent 4 }}
+  {{- end }}
   {{- /* A Service `alloy-...` would make variables ALLOY_..., which are the agent's flags. */}}
   enableServiceLinks: false
   terminationGracePeriodSeconds: {{ $controller.terminationGracePeriodSeconds | default 90 }}

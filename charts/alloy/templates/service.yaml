@@ -14,6 +14,9 @@ spec:
   {{- if ne $service.type "ClusterIP" }}
   externalTrafficPolicy: {{ $service.externalTrafficPolicy }}
   {{- end }}
+  {{- with $service.trafficDistribution }}
+  trafficDistribution: {{ . | quote }}
+  {{- end }}
   selector: {{- include "alloy.selectorLabels" . | nindent 4 }}
   ports:
     {{- if include "alloy.servesHttp" . }}
