@@ -22,11 +22,14 @@ import (
 	"github.com/open-telemetry/opentelemetry-collector-contrib/connector/spanmetricsconnector"
 	"github.com/open-telemetry/opentelemetry-collector-contrib/exporter/fileexporter"
 	"github.com/open-telemetry/opentelemetry-collector-contrib/processor/attributesprocessor"
+	"github.com/open-telemetry/opentelemetry-collector-contrib/processor/deltatocumulativeprocessor"
 	"github.com/open-telemetry/opentelemetry-collector-contrib/processor/filterprocessor"
+	"github.com/open-telemetry/opentelemetry-collector-contrib/processor/groupbyattrsprocessor"
 	"github.com/open-telemetry/opentelemetry-collector-contrib/processor/probabilisticsamplerprocessor"
 	"github.com/open-telemetry/opentelemetry-collector-contrib/processor/tailsamplingprocessor"
 	"github.com/open-telemetry/opentelemetry-collector-contrib/processor/transformprocessor"
 	"github.com/open-telemetry/opentelemetry-collector-contrib/receiver/filelogreceiver"
+	"github.com/open-telemetry/opentelemetry-collector-contrib/receiver/tcplogreceiver"
 )
 
 // telemetryConfig takes the settings that configurations contain. The usual telemetry needs SDKs of clouds and of Kubernetes, whose
@@ -50,11 +53,12 @@ func must[T any](value T, err error) T {
 func main() {
 	factories := otelcol.Factories{
 		Telemetry:  telemetry.NewFactory(func() component.Config { return &telemetryConfig{} }, telemetry.WithCreateLogger(newLogger)),
-		Receivers:  must(otelcol.MakeFactoryMap[receiver.Factory](otlpreceiver.NewFactory(), filelogreceiver.NewFactory())),
+		Receivers:  must(otelcol.MakeFactoryMap[receiver.Factory](otlpreceiver.NewFactory(), filelogreceiver.NewFactory(), tcplogreceiver.NewFactory())),
 		Exporters:  must(otelcol.MakeFactoryMap[exporter.Factory](otlphttpexporter.NewFactory(), fileexporter.NewFactory())),
 		Connectors: must(otelcol.MakeFactoryMap[connector.Factory](spanmetricsconnector.NewFactory())),
 		Processors: must(otelcol.MakeFactoryMap[processor.Factory](
 			batchprocessor.NewFactory(), attributesprocessor.NewFactory(), filterprocessor.NewFactory(),
+			deltatocumulativeprocessor.NewFactory(), groupbyattrsprocessor.NewFactory(),
 			probabilisticsamplerprocessor.NewFactory(), tailsamplingprocessor.NewFactory(), transformprocessor.NewFactory())),
 	}
 	files := confmap.ResolverSettings{DefaultScheme: "file", ProviderFactories: []confmap.ProviderFactory{fileprovider.NewFactory()}}
