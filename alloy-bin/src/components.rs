@@ -56,6 +56,7 @@ pub mod prometheus {
     #[cfg(feature = "mysql")]
     pub use alloy_exporters::exporter_mysql;
     pub use alloy_exporters::exporter_self;
+    pub use alloy_exporters::exporter_static;
     #[cfg(feature = "unix")]
     pub use alloy_exporters::exporter_unix;
     #[cfg(feature = "kubernetes")]
@@ -177,7 +178,11 @@ pub fn registrations() -> Vec<Registration> {
         #[cfg(all(feature = "kubernetes", feature = "otelcol"))]
         Registration::of::<otelcol::processor_k8sattributes::ProcessorK8sattributes>(),
         #[cfg(feature = "otelcol")]
+        Registration::of::<otelcol::processor_deltatocumulative::ProcessorDeltatocumulative>(),
+        #[cfg(feature = "otelcol")]
         Registration::of::<otelcol::processor_filter::ProcessorFilter>(),
+        #[cfg(feature = "otelcol")]
+        Registration::of::<otelcol::processor_groupbyattrs::ProcessorGroupbyattrs>(),
         #[cfg(feature = "otelcol")]
         Registration::of::<otelcol::processor_memory_limiter::ProcessorMemoryLimiter>(),
         #[cfg(feature = "otelcol")]
@@ -194,6 +199,8 @@ pub fn registrations() -> Vec<Registration> {
         Registration::of::<otelcol::receiver_jaeger::ReceiverJaeger>(),
         #[cfg(feature = "otelcol")]
         Registration::of::<otelcol::receiver_loki::ReceiverLoki>(),
+        #[cfg(feature = "otelcol")]
+        Registration::of::<otelcol::receiver_tcplog::ReceiverTcplog>(),
         #[cfg(feature = "otelcol")]
         Registration::of::<otelcol::processor_transform::ProcessorTransform>(),
         #[cfg(feature = "otelcol")]
@@ -213,6 +220,7 @@ pub fn registrations() -> Vec<Registration> {
         #[cfg(feature = "mysql")]
         Registration::of::<prometheus::exporter_mysql::ExporterMysql>(),
         Registration::of::<prometheus::exporter_self::ExporterSelf>(),
+        Registration::of::<prometheus::exporter_static::ExporterStatic>(),
         #[cfg(feature = "unix")]
         Registration::of::<prometheus::exporter_unix::ExporterUnix>(),
         #[cfg(feature = "kubernetes")]

@@ -22,6 +22,9 @@ pub(super) enum Extent {
     Series,
 }
 
+/// The release of Grafana Alloy that this agent follows.
+pub(super) const FOLLOWED: &str = "1.23";
+
 /// The comment in a file that was converted from another program. Its user does not come from Alloy.
 const CONVERTED: &str = "// Converted by `alloy convert` from ";
 
@@ -48,14 +51,20 @@ const DIFFERENCES: &[(&str, When, &str)] = &[
         "Counters and histograms keep their types in `otelcol.receiver.prometheus`",
     ),
     (
+        "prometheus.scrape",
+        When::With("convert_classic_histograms_to_nhcb"),
+        "A histogram whose counts contradict each other keeps its classic series. Alloy drops it",
+    ),
+    (
         "prometheus.operator.*",
         When::Always,
-        "Fields that Alloy ignores take effect, such as `bodySizeLimit`, those for histograms, and `jobName`",
+        "Fields that Alloy ignores take effect, such as `bodySizeLimit`, those for histograms, and `jobName`. In a rule, \
+         an empty `regex` matches only empty values, as in the operator",
     ),
     (
         "prometheus.exporter.unix",
         When::Always,
-        "The collectors `bcache`, `btrfs`, `infiniband`, `ipvs`, `nfsd` and `xfs`, and `node_exporter_build_info` are \
+        "The collectors `bcache`, `btrfs`, `infiniband`, `ipvs` and `nfsd`, and `node_exporter_build_info` are \
          missing. As in newer node_exporters, there are more series, and the labels `rotational`, `cntlid` and \
          `device_error`",
     ),
@@ -94,6 +103,11 @@ const DIFFERENCES: &[(&str, When, &str)] = &[
         "loki.write",
         When::With("max_streams"),
         "No line is dropped for its stream",
+    ),
+    (
+        "loki.write",
+        When::Always,
+        "The component's metrics have the label `tenant`, and `loki_write_sent_bytes_total` counts compressed bytes",
     ),
     (
         "loki.source.file",
@@ -142,16 +156,14 @@ const DIFFERENCES: &[(&str, When, &str)] = &[
         "An expression without a group replaces its whole match. In Alloy it changes nothing",
     ),
     (
+        "stage.split_json",
+        When::Always,
+        "The elements of an array are a nanosecond apart, so Loki keeps equal ones",
+    ),
+    (
         "stage.timestamp",
         When::Always,
         "Lines without a time, or with equal times, can get other nanoseconds",
-    ),
-    (
-        "otelcol.exporter.prometheus",
-        When::Without("include_scope_labels"),
-        "Every series gets `otel_scope_name` and `otel_scope_version`, which Alloy leaves out. Set \
-         `include_scope_labels = false` to keep your series, or drop `otel_scope_.*` with `labeldrop`, as in \
-         `metricProcessingRules` of k8s-monitoring",
     ),
     (
         "otelcol.exporter.loki",
@@ -181,15 +193,31 @@ const DIFFERENCES: &[(&str, When, &str)] = &[
          pass spans to the owners of their traces",
     ),
     (
+        "otelcol.processor.deltatocumulative",
+        When::Always,
+        "Every total gets `collector.instance.id`, and begins with a zero. Set `include_collector_instance_id = false` to keep \
+         your series, if only one agent writes them",
+    ),
+    (
         "otelcol.processor.tail_sampling",
         When::Always,
         "`upper_threshold_ms` applies to the whole trace, and `composite` follows `policy_order`. The members of a cluster \
          pass spans to the owners of their traces",
     ),
     (
+        "otelcol.processor.transform",
+        When::Always,
+        "`set` with a value that is missing changes nothing, where Alloy empties the target. `set(target, nil)` empties it",
+    ),
+    (
         "otelcol.receiver.filelog",
         When::Always,
         "Alloy's positions are not read, so `start_at` decides where each file begins",
+    ),
+    (
+        "otelcol.receiver.tcplog",
+        When::Always,
+        "Empty lines are left out, and a line above `max_log_size` is split. `net.peer.name` and `net.host.name` are addresses",
     ),
     (
         "pyroscope.scrape",
@@ -274,7 +302,7 @@ fn changes_series(name: &str, when: &When) -> bool {
         "prometheus.scrape" => matches!(when, When::With("enable_protobuf_negotiation")),
         "otelcol.connector.servicegraph"
         | "otelcol.connector.spanmetrics"
-        | "otelcol.exporter.prometheus"
+        | "otelcol.processor.deltatocumulative"
         | "prometheus.exporter.cadvisor"
         | "prometheus.exporter.self"
         | "prometheus.exporter.unix" => true,
@@ -328,6 +356,7 @@ mod tests {
             .map(|line| line.split(": ").skip(1).take(2).collect())
             .collect();
         let expected = [
+            ["main:1:1", "loki.write"],
             ["main:3:1", "loki.write"],
             ["module:3:1", "stage.cri"],
             ["module:6:1", "prometheus.operator.*"],
@@ -339,6 +368,7 @@ mod tests {
     #[test]
     fn the_guide_has_the_same_table() {
         let guide = include_str!("../../../docs/guides/from-alloy.md");
+        assert!(guide.contains(&format!("follows Grafana Alloy {FOLLOWED}.")));
         let (_, table) = guide
             .split_once("| where | difference |\n| --- | --- |\n")
             .unwrap();

@@ -38,6 +38,14 @@ const FLAGS: &[(&str, bool, Fate)] = &[
         Passed("there is only one way to find members"),
     ),
     (
+        "config.base64.from-env",
+        true,
+        Only(
+            FALSE,
+            "write the configuration to a file with `base64 --decode`, and give its path",
+        ),
+    ),
+    (
         "disable-reporting",
         true,
         Passed("this agent sends no usage reports"),

@@ -14,6 +14,7 @@
 //! | `series.rs` | `alloy tools prometheus.remote_write`: the series in a log |
 //! | `set_aside.rs` | `alloy tools set-aside`: the data that waits because it keeps failing |
 //! | `refused.rs` | `alloy tools refused`: the data that endpoints have refused |
+//! | `positions.rs` | `alloy tools positions-for-alloy`: the way back to Grafana Alloy |
 //! | `table.rs` | human-readable tables |
 //! | `manual.rs` | `alloy completion`, `alloy man` |
 //! | `elsewhere.rs` | Alloy's flags and commands that are not supported |
@@ -27,6 +28,7 @@ mod fmt;
 mod left_out;
 #[cfg(feature = "manual")]
 mod manual;
+mod positions;
 mod refused;
 mod reload;
 mod run;
@@ -137,6 +139,8 @@ enum Tools {
     /// Skips the items that an endpoint keeps failing for, or drops the data that is set aside.
     #[command(subcommand)]
     SetAside(set_aside::Command),
+    /// Writes the positions of a stopped agent in the format of Grafana Alloy.
+    PositionsForAlloy(positions::Flags),
 }
 
 /// Checks a command line. The first argument is the name of the program.
@@ -192,6 +196,7 @@ pub fn main_from(arguments: impl IntoIterator<Item: Into<OsString>>) -> ExitCode
         Command::Tools(Tools::RemoteWrite(report)) => series::run(&report),
         Command::Tools(Tools::Refused(command)) => refused::run(&command),
         Command::Tools(Tools::SetAside(command)) => set_aside::run(&command),
+        Command::Tools(Tools::PositionsForAlloy(flags)) => positions::run(&flags),
     };
     match result {
         Ok(code) => code,

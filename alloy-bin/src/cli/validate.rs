@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 
-use super::differences::Extent;
+use super::differences::{Extent, FOLLOWED};
 use super::left_out::LeftOut;
 use crate::components::registrations;
 use crate::graph::Checkup;
@@ -101,6 +101,9 @@ pub(super) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
             continue;
         }
         let differences = super::differences::find(&checkup.sources, extent);
+        if is_valid && extent == Extent::All {
+            super::complain(&format!("This agent follows Grafana Alloy {FOLLOWED}."));
+        }
         if is_valid && !differences.is_empty() {
             super::complain(&super::differences::render(&differences, &checkup.sources));
         }

@@ -17,7 +17,7 @@ use crate::components::prometheus;
 use crate::offline::Builder;
 
 /// The receiving components that run in tests, because they need no network and no storage.
-const RUNNING: [&str; 19] = [
+const RUNNING: [&str; 21] = [
     "loki.enrich",
     "loki.process",
     "loki.relabel",
@@ -30,7 +30,9 @@ const RUNNING: [&str; 19] = [
     "otelcol.exporter.prometheus",
     "otelcol.processor.attributes",
     "otelcol.processor.batch",
+    "otelcol.processor.deltatocumulative",
     "otelcol.processor.filter",
+    "otelcol.processor.groupbyattrs",
     "otelcol.processor.probabilistic_sampler",
     "otelcol.processor.transform",
     "otelcol.receiver.loki",

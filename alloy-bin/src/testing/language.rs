@@ -133,7 +133,7 @@ struct Everything {
 
 impl Decode for Everything {
     fn decode(body: &mut Body<'_>) -> Self {
-        body.unsupported(&["elsewhere"]);
+        body.unsupported(&["elsewhere"], "remove it");
         Everything {
             text: body.required("text"),
             secret: body.optional("secret", Secret::default()),

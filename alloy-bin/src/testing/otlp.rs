@@ -94,6 +94,7 @@ fn translate(batch: &OtlpBatch) {
         suffixes: true,
         resource_labels: true,
         keep_identifying: true,
+        custom_buckets: false,
     };
     match batch.signal {
         Signal::Metrics => {

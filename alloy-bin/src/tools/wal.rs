@@ -12,7 +12,9 @@ use std::process::ExitCode;
 use alloy_delivery::Piece;
 use alloy_delivery::internal::PieceReader;
 use alloy_formats::telemetry::STALE_NAN;
-use alloy_wal::{CursorsState, Inspection, Item, SegmentEntry, SegmentReport, SegmentState};
+use alloy_wal::{
+    ConsumerEntry, CursorsState, Inspection, Item, SegmentEntry, SegmentReport, SegmentState,
+};
 use anstyle::{AnsiColor, Style};
 use anyhow::Context;
 use clap::{Args, Subcommand};
@@ -159,6 +161,28 @@ fn good(log: &Inspection) -> impl Iterator<Item = &SegmentEntry> {
 fn known_end(log: &Inspection) -> u64 {
     let begins = good(log).last().map_or(0, |segment| segment.begins);
     begins.max(log.durable)
+}
+
+/// Returns the number of records that a consumer has acknowledged beyond a gap.
+fn ahead(entry: &ConsumerEntry) -> u64 {
+    entry
+        .ahead
+        .iter()
+        .map(|range| range.end - range.start)
+        .sum()
+}
+
+/// Returns the number of records before `end` that a consumer has not acknowledged.
+fn lag(entry: &ConsumerEntry, end: u64) -> u64 {
+    end.saturating_sub(entry.acknowledged)
+        .saturating_sub(ahead(entry))
+}
+
+/// Returns true if a consumer of the log has records left.
+pub(crate) fn has_backlog(log: &Inspection) -> bool {
+    log.consumers
+        .iter()
+        .any(|entry| lag(entry, known_end(log)) > 0)
 }
 
 fn stats(log: &Inspection, json: bool, out: &mut dyn Write) -> anyhow::Result<ExitCode> {
@@ -484,23 +508,14 @@ fn show(
 
 fn cursors(log: &Inspection, json: bool, out: &mut dyn Write) -> anyhow::Result<ExitCode> {
     let end = known_end(log);
-    let ahead = |entry: &alloy_wal::ConsumerEntry| -> u64 {
-        entry
-            .ahead
-            .iter()
-            .map(|range| range.end - range.start)
-            .sum()
-    };
     if json {
-        let row = |entry: &alloy_wal::ConsumerEntry| {
+        let row = |entry: &ConsumerEntry| {
             let ranges: Vec<[u64; 2]> = entry
                 .ahead
                 .iter()
                 .map(|range| [range.start, range.end])
                 .collect();
-            let lag = end
-                .saturating_sub(entry.acknowledged)
-                .saturating_sub(ahead(entry));
+            let lag = lag(entry, end);
             json!({"name": entry.name, "acknowledged": entry.acknowledged, "ahead": ranges, "lag_records": lag, "dropped": entry.dropped})
         };
         let consumers: Vec<Value> = log.consumers.iter().map(row).collect();
@@ -517,8 +532,7 @@ fn cursors(log: &Inspection, json: bool, out: &mut dyn Write) -> anyhow::Result<
         "acknowledged", "ahead", "lag_records", "dropped"
     )?;
     for entry in &log.consumers {
-        let ahead = ahead(entry);
-        let lag = end.saturating_sub(entry.acknowledged).saturating_sub(ahead);
+        let (ahead, lag) = (ahead(entry), lag(entry, end));
         writeln!(
             out,
             "{:>14} {ahead:>10} {lag:>12} {:>10}  {}",

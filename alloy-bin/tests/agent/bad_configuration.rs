@@ -239,7 +239,7 @@ prometheus.scrape "a" {
 }
 "#,
         r#"
-Error: main.alloy:4:32: enable_type_and_unit_labels is known to Alloy but not supported here
+Error: main.alloy:4:32: enable_type_and_unit_labels is known to Alloy but not supported here: the agent adds no labels or samples to a page; leave it out
 
 3 |     forward_to                  = []
 4 |     enable_type_and_unit_labels = true

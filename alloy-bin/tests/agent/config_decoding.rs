@@ -45,7 +45,7 @@ struct Arguments {
 
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
-        body.unsupported(&["honor_metadata", "oauth2"]);
+        body.unsupported(&["honor_metadata", "oauth2"], "leave it out");
         let arguments = Arguments {
             targets: body.required("targets"),
             forward_to: body.required("forward_to"),
@@ -248,13 +248,13 @@ prometheus.scrape \"a\" {
             "8:15: action: expected one of \"keep\", \"drop\", got \"kep\"",
             "9:2: unrecognized attribute name \"intervall\"",
             "10:2: unrecognized attribute name \"clustering\"",
-            "11:2: attribute \"honor_metadata\" is known to Alloy but not supported here",
+            "11:2: attribute \"honor_metadata\" is known to Alloy but not supported here: leave it out",
             "12:2: missing required attribute \"enabled\"",
             "13:2: block \"clustering\" may only appear once",
             "14:2: missing required attribute \"url\"",
             "14:13: unrecognized attribute name \"urll\"",
             "15:2: unrecognized block name \"stage.crii\"",
-            "16:2: block \"oauth2\" is known to Alloy but not supported here",
+            "16:2: block \"oauth2\" is known to Alloy but not supported here: leave it out",
             "17:2: unrecognized block name \"targets\"",
         ],
     );

@@ -74,6 +74,11 @@ fn receiver(name: &str) -> Receiver {
             ("", ""),
             |_| Vec::new(),
         ),
+        "otelcol.receiver.tcplog" => (
+            "listen_address = \"127.0.0.1:PORT\"\noutput { }",
+            ("", ""),
+            |_| Vec::new(),
+        ),
         _ => panic!("this test lacks the receiver {name}"),
     };
     Receiver {

@@ -25,6 +25,7 @@ mod limits;
 mod liveness;
 mod log_sources;
 mod metric_types;
+mod newer_alloy;
 mod no_clouds;
 mod one_writer;
 mod operating;

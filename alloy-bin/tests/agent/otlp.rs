@@ -96,9 +96,9 @@ fn what_has_no_meaning_here_is_an_error_that_says_what_to_do() {
         ],
     );
     check(
-        "otelcol.exporter.otlphttp \"a\" {\nencoding = \"json\"\nclient {\nendpoint = \"a\"\nheaders = {\"grpc-x\" = \"y\"}\n}\n}",
+        "otelcol.exporter.otlphttp \"a\" {\nencoding = \"xml\"\nclient {\nendpoint = \"a\"\nheaders = {\"grpc-x\" = \"y\"}\n}\n}",
         &[
-            "only \"proto\" is supported",
+            "must be \"proto\" or \"json\"",
             "set by the protocol",
             "has no scheme",
         ],
@@ -109,26 +109,18 @@ fn what_has_no_meaning_here_is_an_error_that_says_what_to_do() {
     );
     check(
         "otelcol.processor.batch \"a\" {\nsend_batch_max_size = 1\nmetadata_keys = [\"a\"]\noutput { }\n}",
-        &[
-            "receivers do not pass on the headers",
-            "at least send_batch_size",
-        ],
+        &["at least send_batch_size"],
     );
     check(
         "otelcol.exporter.prometheus \"a\" {\nforward_to = []\ngc_frequency = \"0s\"\nhonor_metadata = false\nstart_timestamp_zero_ingestion = true\n\
          convert_classic_histograms_to_nhcb = true\n}\notelcol.exporter.loki \"a\" {\nforward_to = [1]\n}",
-        &[
-            "must be above zero",
-            "no zeros are put in",
-            "the classic series",
-            "LogsReceiver",
-        ],
+        &["must be above zero", "no zeros are put in", "LogsReceiver"],
     );
     check(
         "otelcol.auth.headers \"a\" {\nheader {\nkey = \"a\"\nvalue = \"b\"\nfrom_context = \"c\"\n}\n}\n\
          otelcol.receiver.otlp \"a\" {\ngrpc {\nauth = otelcol.auth.headers.b.handler\n}\noutput { }\n}",
         &[
-            "between a receiver and an exporter is a WAL",
+            "needs either value or from_context",
             "otelcol.auth.headers.b",
         ],
     );

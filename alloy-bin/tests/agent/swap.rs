@@ -115,15 +115,16 @@ fn other_components_accept_the_edges_of_alloy() {
 
 #[test]
 fn differences_are_printed_and_refuse_nothing() {
-    let config =
-        |inside: &str| format!("otelcol.exporter.prometheus \"a\" {{;forward_to = [];{inside};}}");
-    let (code, errors) = validate(&config(""), &["--strict"]);
+    let config = |inside: &str| {
+        format!("prometheus.scrape \"a\" {{;targets = [];forward_to = [];{inside};}}")
+    };
+    let (code, errors) = validate(&config("enable_protobuf_negotiation = true"), &["--strict"]);
     assert_eq!(code, Some(0));
     assert!(
-        errors.starts_with("Differs from Alloy: a.alloy:1:1: "),
+        errors.starts_with("Differs from Alloy: a.alloy:4:1: "),
         "{errors}"
     );
-    let without = validate(&config("include_scope_labels = false"), &[]);
+    let without = validate(&config(""), &[]);
     assert_eq!(without, (Some(0), String::new()));
 }
 
@@ -133,7 +134,8 @@ fn a_difference_that_changes_no_series_is_printed_on_request() {
     assert_eq!(validate(config, &[]), (Some(0), String::new()));
     let (code, errors) = validate(config, &["--differences"]);
     assert!(
-        code == Some(0) && errors.starts_with("Differs from Alloy: "),
+        code == Some(0)
+            && errors.starts_with("This agent follows Grafana Alloy 1.23.\nDiffers from Alloy: "),
         "{errors}"
     );
 }
@@ -148,5 +150,54 @@ fn a_batch_limit_that_exporters_undo_gets_a_warning() {
     ] {
         let config = format!("otelcol.processor.batch \"a\" {{;{inside};output {{ }};}}");
         check(&config, warning);
+    }
+}
+
+/// Returns a block with these blocks inside each other, and the attributes in the last one. `line` is one of `alloy_names.txt`.
+fn with_names(number: usize, line: &str) -> String {
+    let (path, attributes) = line.split_once(':').expect("a line has a colon");
+    let mut names = path.split(' ');
+    let mut text = format!("{} \"n{number}\" {{;", names.next().unwrap_or_default());
+    text.extend(names.map(|block| format!("{block} {{;")));
+    text.extend(
+        attributes
+            .split_whitespace()
+            .map(|name| format!("{name} = null;")),
+    );
+    text + &"};".repeat(path.split(' ').count())
+}
+
+#[test]
+#[cfg(all(feature = "cloud", feature = "kubernetes", feature = "otelcol"))]
+fn every_name_of_alloy_is_known() {
+    let unknown = |config: &str| {
+        let is_unknown = |line: &&str| {
+            line.contains("unrecognized") || line.contains("cannot find the definition")
+        };
+        Vec::from_iter(
+            validate(config, &[])
+                .1
+                .lines()
+                .filter(is_unknown)
+                .map(str::to_owned),
+        )
+    };
+    let lines = include_str!("../fixtures/alloy_names.txt").lines();
+    let lines: Vec<&str> = lines.filter(|line| !line.starts_with('#')).collect();
+    let component = |line: &str| line.split([' ', ':']).next().map(str::to_owned);
+    for lines in lines.chunk_by(|one, other| component(one) == component(other)) {
+        let config: String = lines
+            .iter()
+            .enumerate()
+            .map(|(number, line)| with_names(number, line))
+            .collect();
+        assert_eq!(unknown(&config), [""; 0], "{}", lines[0]);
+    }
+    for typed in [
+        "loki.write endpoint: ur",
+        "loki.write endpoin:",
+        "loki.writ:",
+    ] {
+        assert_eq!(unknown(&with_names(0, typed)).len(), 1, "{typed}");
     }
 }

@@ -29,7 +29,6 @@ const APART: &[&str] = &[
     "node_ipvs_",
     "node_nfsd_",
     "node_systemd_",
-    "node_xfs_",
 ];
 
 /// What node_exporter 1.5 has not, and newer ones have; and what it has by netlink, which knows of this machine only.

@@ -29,7 +29,7 @@ const STAGES: &str = r#"stage.logfmt {; mapping = {n = ""}; }; stage.labels {; v
 const ACTION: &str = r#"action {; key = "copy"; from_attribute = "id"; action = "insert"; }"#;
 
 /// The processors of OTLP, which are tried with each signal.
-const PROCESSORS: [(&str, &str); 8] = [
+const PROCESSORS: [(&str, &str); 10] = [
     ("otelcol.processor.attributes", ACTION),
     (
         "otelcol.processor.batch",
@@ -39,6 +39,8 @@ const PROCESSORS: [(&str, &str); 8] = [
         "otelcol.processor.filter",
         r#"traces {; span = [`attributes["id"] == "3"`]; }; logs {; log_record = [`attributes["id"] == "3"`]; }"#,
     ),
+    ("otelcol.processor.deltatocumulative", ""),
+    ("otelcol.processor.groupbyattrs", r#"keys = ["id"]"#),
     ("otelcol.processor.k8sattributes", "passthrough = true"),
     (
         "otelcol.processor.memory_limiter",

@@ -276,8 +276,8 @@ impl<'a> Body<'a> {
         self.single(name)
     }
 
-    /// Reports an error for attributes and blocks that Alloy supports but this agent does not.
-    pub fn unsupported(&mut self, names: &[&str]) {
+    /// Reports an error for attributes and blocks that Alloy supports but this agent does not, with the reason or a way out.
+    pub fn unsupported(&mut self, names: &[&str], instead: &str) {
         for name in names {
             self.note(|| Asked {
                 name: (*name).to_owned(),
@@ -295,7 +295,8 @@ impl<'a> Body<'a> {
                 Statement::Block(block) => ("block", block.full_name(), block.header()),
             };
             if names.contains(&name.as_str()) {
-                let message = format!("{kind} {name:?} is known to Alloy but not supported here");
+                let message =
+                    format!("{kind} {name:?} is known to Alloy but not supported here: {instead}");
                 self.diagnostics.error(span, message);
                 match statement {
                     Statement::Attribute(_) => self.known_attributes.push(name),

@@ -82,6 +82,13 @@ pub(super) fn to_json(values: &[Value]) -> Result<Value, FunctionError> {
     Ok(out.into())
 }
 
+/// Returns the JSON form of a value. Secrets, functions and capsules have none.
+pub fn json_of(value: &Value) -> Option<serde_json::Value> {
+    let mut out = String::new();
+    write_json(value, &mut out).ok()?;
+    serde_json::from_str(&out).ok()
+}
+
 /// Appends a value as Go's `json.Marshal` writes it.
 fn write_json(value: &Value, out: &mut String) -> Result<(), FunctionError> {
     match value {

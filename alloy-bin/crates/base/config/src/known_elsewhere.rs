@@ -26,8 +26,9 @@ const COMPONENTS: &[(&str, &str)] = &[
     ("mimir", "alerts.kubernetes rules.kubernetes"),
     (
         "otelcol",
-        "auth.basic auth.bearer auth.google auth.headers auth.oauth2 auth.sigv4 connector.count connector.host_info \
-         connector.servicegraph connector.signaltometrics connector.spanlogs connector.spanmetrics exporter.awss3 exporter.clickhouse \
+        "auth.basic auth.bearer auth.google auth.headers auth.oauth2 auth.sigv4 connector.count connector.exceptions connector.host_info \
+         connector.servicegraph connector.signaltometrics connector.spanlogs connector.spanmetrics \
+         encoding.azure encoding.jsonlog encoding.text exporter.awss3 exporter.azureblob exporter.clickhouse \
          exporter.datadog exporter.debug exporter.faro exporter.file exporter.googlecloud exporter.googlecloudpubsub \
          exporter.kafka exporter.loadbalancing exporter.logging exporter.loki exporter.otlp exporter.otlphttp \
          exporter.prometheus exporter.splunkhec exporter.syslog extension.jaeger_remote_sampling processor.attributes \
@@ -126,6 +127,10 @@ const INSTEAD: &[(&str, &str)] = &[
         "run an OpenTelemetry Collector with this connector, and send OTLP to it",
     ),
     (
+        "otelcol.encoding",
+        "run an OpenTelemetry Collector with the component that needs this encoding",
+    ),
+    (
         "otelcol.exporter",
         "run an OpenTelemetry Collector with this exporter, and send OTLP to it",
     ),
@@ -138,17 +143,8 @@ const INSTEAD: &[(&str, &str)] = &[
         "run an OpenTelemetry Collector with this processor, and send OTLP to it",
     ),
     (
-        "otelcol.processor.deltatocumulative",
-        "remove it before otelcol.exporter.prometheus, which adds up deltas by itself. For other exporters, run an \
-         OpenTelemetry Collector with this processor, and send OTLP to it",
-    ),
-    (
         "otelcol.receiver",
         "run an OpenTelemetry Collector with this receiver, and let it send OTLP to otelcol.receiver.otlp",
-    ),
-    (
-        "prometheus.exporter.static",
-        "write the text to a file for the collector textfile of prometheus.exporter.unix",
     ),
     (
         "prometheus.write",
@@ -333,7 +329,11 @@ mod tests {
             .iter()
             .flat_map(|(space, names)| names.split(' ').map(move |name| (space, name)));
         for name in names.map(|(space, name)| format!("{space}.{name}")) {
-            let is_always_here = ["local.file_match", "prometheus.exporter.self"];
+            let is_always_here = [
+                "local.file_match",
+                "prometheus.exporter.self",
+                "prometheus.exporter.static",
+            ];
             let is_ours = name.starts_with("prometheus.") && name.split('.').count() == 2;
             let is_in_full_builds = unknown_component(&name, &[])
                 .0

@@ -89,6 +89,7 @@ mod references;
 pub use references::{Reference, references};
 
 mod encoding;
+pub use encoding::json_of;
 #[cfg(feature = "json_path")]
 mod json_path;
 mod string_format;

@@ -61,7 +61,7 @@ fn is_normal(text: &str) -> bool {
 }
 
 /// Writes a number as OpenMetrics does in `le` and `quantile`: `1.0`, `0.005`, `1e+06`, `+Inf`.
-pub(super) fn write_float(text: &mut String, number: f64) {
+pub fn write_float(text: &mut String, number: f64) {
     let start = text.len();
     push_shortest(text, number);
     if number.is_finite() && !text[start..].contains(['.', 'e']) {

@@ -24,6 +24,7 @@
 //! | `by_hash.rs` | a map whose keys are hashes |
 //! | `hex.rs` | bytes as hexadecimal digits |
 //! | `go_json.rs` | JSON as Go writes it |
+//! | `logfmt.rs` | the rules for lines of `name=value` |
 //! | `json_text.rs` | JSON from other programs, repaired for strict parsers |
 //! | `snappy.rs` | piece -> compressed block; many blocks -> one request body |
 //! | `compression.rs` | compressed bodies -> plain ones, within a size limit |
@@ -56,6 +57,7 @@ mod hex;
 mod json_text;
 mod label_float;
 mod line_list;
+pub mod logfmt;
 mod loki_json;
 mod loki_labels;
 mod loki_push;
@@ -89,6 +91,7 @@ pub use exposition_protobuf::{
 pub use go_json::{go_json, go_number};
 pub use hex::{hex, unhex};
 pub use json_text::{lenient_json, mended_json};
+pub use label_float::write_float as write_label_float;
 #[doc(hidden)]
 pub use line_list::{LineList, join_streams};
 pub use loki_json::read_loki_json;

@@ -307,7 +307,7 @@ fn put_metric(out: &mut Vec<u8>, metric: &NewMetric<'_>) {
     put_attributes(out, delimited(metric::METADATA), &metric.metadata);
 }
 
-fn put_point(out: &mut Vec<u8>, point: &NewPoint<'_>) {
+pub(super) fn put_point(out: &mut Vec<u8>, point: &NewPoint<'_>) {
     let (attributes_at, exemplars_at, flags_at) = match point.value {
         NewValue::Histogram { .. } => (
             histogram_point::ATTRIBUTES,

@@ -120,7 +120,7 @@ pub fn for_each_otlp_item(batch: &OtlpBatch, mut look: impl FnMut(&OtlpItem<'_, 
 
 /// Returns the number of the field that contains the attributes of a metric's data points, or `None`
 /// if `data` is not the number of a field with data points.
-fn attributes_at(data: u64) -> Option<u64> {
+pub(super) fn attributes_at(data: u64) -> Option<u64> {
     match data {
         metric::GAUGE | metric::SUM => Some(number_point::ATTRIBUTES),
         metric::SUMMARY => Some(summary_point::ATTRIBUTES),

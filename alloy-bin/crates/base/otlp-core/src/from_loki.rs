@@ -2,10 +2,12 @@
 
 use super::attributes::{AnyValue, put_pair};
 use super::build::put_lone_record;
-use alloy_formats::proto::otlp::{any_value, log_record};
+use alloy_formats::proto::otlp::{
+    any_value, export_request, log_record, resource, resource_items, scope_items,
+};
 use alloy_formats::protobuf::tag::{delimited, fixed64};
 use alloy_formats::protobuf::{put_bytes, put_message};
-use alloy_formats::telemetry::{LogBatch, LogEntry, LogStream, OtlpBatch, Signal};
+use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream, OtlpBatch, Signal};
 
 /// The attribute that names the labels, so that they become labels again on the way to Loki.
 const HINT: &str = "loki.attribute.labels";
@@ -25,6 +27,52 @@ pub fn loki_to_otlp(batch: &LogBatch) -> OtlpBatch {
                 put_record(out, stream, &shared, entry, batch.taken_ns);
             });
         }
+    }
+    OtlpBatch::new(Signal::Logs, out.into(), batch.len() as u32)
+}
+
+/// Does the same, but each stream is a resource, whose attributes are its labels without the internal ones.
+pub fn loki_to_otlp_resources(batch: &LogBatch) -> OtlpBatch {
+    let mut out = Vec::new();
+    let bare = LogStream {
+        labels: Labels::new([("", ""); 0]),
+        entries: Vec::new(),
+    };
+    let shared = Shared::of(&bare);
+    for stream in &batch.streams {
+        put_message(
+            &mut out,
+            delimited(export_request::RESOURCES),
+            1 << 14,
+            |out| {
+                put_message(out, delimited(resource_items::RESOURCE), 200, |out| {
+                    for (name, value) in stream
+                        .labels
+                        .iter()
+                        .filter(|(name, _)| !name.starts_with("__"))
+                    {
+                        put_pair(
+                            out,
+                            delimited(resource::ATTRIBUTES),
+                            name,
+                            &AnyValue::text(value),
+                        );
+                    }
+                });
+                put_message(out, delimited(resource_items::SCOPES), 1 << 14, |out| {
+                    for entry in &stream.entries {
+                        put_message(
+                            out,
+                            delimited(scope_items::ITEMS),
+                            entry.line.len() + 32,
+                            |out| {
+                                put_record(out, &bare, &shared, entry, batch.taken_ns);
+                            },
+                        );
+                    }
+                });
+            },
+        );
     }
     OtlpBatch::new(Signal::Logs, out.into(), batch.len() as u32)
 }

@@ -2,7 +2,7 @@
 
 use super::attributes::{AnyValue, Attributes, read_attributes};
 use super::value::{all, fields, last, text};
-use alloy_formats::proto::otlp::{event, log_record, metric, scope, span, status};
+use alloy_formats::proto::otlp::{event, link, log_record, metric, scope, span, status};
 use alloy_formats::telemetry::Signal;
 use alloy_formats::wire::Field;
 
@@ -66,6 +66,16 @@ impl<'b> OtlpItem<'_, 'b> {
         } else {
             &[]
         }
+    }
+
+    /// Returns the IDs of the trace and the span to which each link of a span leads.
+    pub fn span_links(&self) -> impl Iterator<Item = (&'b [u8], &'b [u8])> {
+        let span = if self.signal == Signal::Traces {
+            self.bytes
+        } else {
+            &[]
+        };
+        all(span, span::LINKS).map(|one| (last(one, link::TRACE_ID), last(one, link::SPAN_ID)))
     }
 
     /// Returns the W3C trace state of a span.

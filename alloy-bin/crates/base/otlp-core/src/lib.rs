@@ -9,6 +9,7 @@
 //! | `item.rs`, `edit.rs`, `attributes.rs`, `value.rs` | the items of a message and their attributes, read and changed |
 //! | `build.rs`, `records.rs` | new messages |
 //! | `part.rs`, `packing.rs`, `group.rs`, `equal_resources.rs`, `item_list.rs` | splits, joins and compresses messages |
+//! | `regroup.rs` | moves items to the resources that their attributes name |
 //! | `json.rs`, `to_json.rs`, `print.rs` | the JSON form, and text for people |
 //! | `prometheus.rs`, `from_prometheus.rs`, `loki.rs`, `from_loki.rs` | samples and log lines |
 //! | `expansion.rs` | the memory that components need for a message |
@@ -40,6 +41,7 @@ mod part;
 mod print;
 mod prometheus;
 mod records;
+mod regroup;
 mod reply;
 mod schema;
 mod to_json;
@@ -61,7 +63,7 @@ pub use build::{
 };
 pub use edit::{OtlpEditor, OtlpResource, edit_otlp, for_each_otlp_item, for_each_otlp_resource};
 pub use expansion::{expanded_otlp_bytes, otlp_expands_beyond};
-pub use from_loki::loki_to_otlp;
+pub use from_loki::{loki_to_otlp, loki_to_otlp_resources};
 pub use from_prometheus::prometheus_to_otlp;
 pub use group::{group_otlp, group_otlp_metrics, hash_otlp_spans};
 pub use item::OtlpItem;
@@ -69,14 +71,17 @@ pub use item::OtlpItem;
 pub use item_list::{ItemKey, ItemList};
 pub use json::{OtlpJsonError, otlp_from_json};
 pub use loki::otlp_to_loki;
-pub use packing::{PackedRequest, Packing, join_packed, packed_plain_bytes, split_packed};
+pub use packing::{
+    PackedRequest, Packing, join_packed, packed_as_json, packed_plain_bytes, split_packed,
+};
 pub use part::{count_otlp_items, first_resource, join_otlp, otlp_part};
 pub use print::{print_otlp, print_start_of_otlp};
 pub use prometheus::{
-    Additions, Deltas, PrometheusOptions, Resource, ResourcePoints, Translated, Writer,
-    time_of_zero,
+    Additions, Cumulated, Deltas, PrometheusOptions, Resource, ResourcePoints, Translated, Writer,
+    cumulate_otlp, has_otlp_deltas, time_of_zero,
 };
 pub use records::{FullRecord, RecordGroup, new_otlp_records};
+pub use regroup::regroup_otlp;
 pub use reply::{export_response, rejected_by_response, retry_delay, status};
 pub use to_json::otlp_to_json;
 

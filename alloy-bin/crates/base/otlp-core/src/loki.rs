@@ -15,6 +15,7 @@ use super::prometheus::label_name;
 use super::schema::SEVERITIES;
 use super::value::{Value, all, append, attributes, fields, last, text, write_json_object};
 use alloy_formats::hex;
+use alloy_formats::logfmt;
 use alloy_formats::proto::otlp::{
     export_request, key_value_list, log_record, resource, resource_items, scope, scope_items,
 };
@@ -343,8 +344,7 @@ impl<'s, 'b> Record<'s, 'b> {
     fn logfmt(&self) -> String {
         let mut line = String::new();
         match self.body {
-            // The text contains `=`, so it probably is logfmt already.
-            Value::Text(text) if text.contains('=') => line.push_str(text),
+            Value::Text(text) if logfmt::is_pairs(text) => line.push_str(text),
             Value::Object(_) => pairs(&mut line, "", self.body),
             Value::List(_) => pairs(&mut line, "body", self.body),
             _ => pairs(&mut line, "msg", self.body),
@@ -434,10 +434,9 @@ pub(super) fn pairs(line: &mut String, key: &str, value: Value<'_>) {
         }
         value => {
             let value = value.text();
-            let is_odd = |c: char| c <= ' ' || matches!(c, '=' | '"' | '\u{fffd}');
             line.push_str(if line.is_empty() { "" } else { " " });
-            line.extend(key.chars().filter(|c| !is_odd(*c)));
-            let _ = if value.contains(is_odd) || value == "null" {
+            line.extend(key.chars().filter(|c| !logfmt::is_special(*c)));
+            let _ = if logfmt::needs_quotes(&value) || value == "null" {
                 write!(line, "={}", serde_json::Value::from(value))
             } else {
                 write!(line, "={value}")
@@ -588,6 +587,7 @@ mod tests {
         for (body, begin) in [
             (r#"{"stringValue":"it works"}"#, r#"msg="it works""#),
             (r#"{"stringValue":"a=1 b=2"}"#, "a=1 b=2"),
+            (r#"{"stringValue":"n = 6"}"#, r#"msg="n = 6""#),
             (
                 r#"{"kvlistValue":{"values":[{"key":"k","value":{"stringValue":"say \"it\""}}]}}"#,
                 r#"k="say \"it\"""#,

@@ -60,6 +60,17 @@ impl Packing {
         }
     }
 
+    fn of_method(method: u8) -> Option<Self> {
+        let all = [
+            Packing::None,
+            Packing::Gzip(1),
+            Packing::Zstd(1),
+            Packing::Snappy,
+            Packing::SnappyFrames,
+        ];
+        all.into_iter().find(|packing| packing.method() == method)
+    }
+
     /// Compresses one message to a piece.
     pub fn pack(self, signal: Signal, message: &[u8]) -> Bytes {
         let mut out = Vec::with_capacity(PIECE_BYTES + message.len() / 3 + 64);
@@ -139,14 +150,7 @@ pub fn split_packed(piece: &[u8]) -> Option<[Part; 2]> {
 
 /// Returns the compression and the message of a piece, or `None` if it is damaged.
 pub(super) fn unpack_piece(piece: &[u8]) -> Option<(Packing, OtlpBatch)> {
-    let packing = match piece.first()? {
-        0 => Packing::None,
-        1 => Packing::Gzip(1),
-        2 => Packing::Zstd(1),
-        3 => Packing::Snappy,
-        4 => Packing::SnappyFrames,
-        _ => return None,
-    };
+    let packing = Packing::of_method(*piece.first()?)?;
     let signal = *Signal::ALL.get(usize::from(*piece.get(1)?))?;
     let piece = Bytes::copy_from_slice(piece);
     let request = PackedRequest::of(&join_packed(std::slice::from_ref(&piece)).ok()?);
@@ -200,6 +204,18 @@ pub fn join_packed(pieces: &[Bytes]) -> Result<Bytes, SpliceError> {
     let length = u32::try_from(out.len() - REQUEST_BYTES).map_err(|_| SpliceError::TooLarge)?;
     out[2..REQUEST_BYTES].copy_from_slice(&length.to_be_bytes());
     Ok(out.freeze())
+}
+
+/// Returns a result of [`join_packed`] with its message in JSON, compressed in the same way. Returns `None` if it is damaged.
+pub fn packed_as_json(joined: &Bytes, signal: Signal) -> Option<Bytes> {
+    let (packing, request) = (
+        Packing::of_method(*joined.first()?)?,
+        PackedRequest::of(joined),
+    );
+    let compression = Compression::named(request.encoding.unwrap_or_default())?;
+    let plain = unpack(request.http, compression, u32::MAX as usize).ok()?;
+    let json = super::otlp_to_json(&check_otlp(signal, plain).ok()?);
+    join_packed(&[packing.pack(signal, json.as_bytes())]).ok()
 }
 
 /// A joined request: the name of its compression, and its body for HTTP and for gRPC.

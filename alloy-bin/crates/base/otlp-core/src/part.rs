@@ -27,6 +27,10 @@ pub fn join_otlp(batches: &[OtlpBatch]) -> Option<OtlpBatch> {
     let is_common = |lane: &u64| rest.iter().all(|batch| batch.shared_lane == Some(*lane));
     Some(OtlpBatch {
         shared_lane: first.shared_lane.filter(is_common),
+        headers: first
+            .headers
+            .clone()
+            .filter(|_| rest.iter().all(|batch| batch.headers == first.headers)),
         ..OtlpBatch::new(first.signal, body.into(), items)
     })
 }
@@ -42,6 +46,7 @@ pub fn otlp_part(batch: &OtlpBatch, from: u32, to: u32) -> OtlpBatch {
     let items = to.min(batch.items).saturating_sub(from);
     OtlpBatch {
         shared_lane: batch.shared_lane,
+        headers: batch.headers.clone(),
         ..OtlpBatch::new(batch.signal, Bytes::from(out), items)
     }
 }

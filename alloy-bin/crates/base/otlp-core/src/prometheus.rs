@@ -2,6 +2,7 @@
 //!
 //! | file | purpose |
 //! | --- | --- |
+//! | `prometheus/cumulative.rs` | the same totals of deltas in a message of OTLP |
 //! | `prometheus/series.rs` | attributes of a resource, a scope and a point -> labels of a series |
 //! | `prometheus/layout.rs` | the same for points that have the same attributes as the one before |
 //! | `prometheus/names.rs` | names of metrics, labels and units |
@@ -13,6 +14,7 @@
 //! Source: "Prometheus and OpenMetrics Compatibility", section "OTLP Metric points to Prometheus",
 //! in the OpenTelemetry specification.
 
+mod cumulative;
 mod deltas;
 mod exemplars;
 mod exponential;
@@ -41,6 +43,7 @@ use alloy_formats::telemetry::{
 };
 use alloy_formats::wire::{Field, unzigzag};
 
+pub use self::cumulative::{Cumulated, cumulate_otlp, has_otlp_deltas};
 pub use self::deltas::{Additions, Deltas, Writer, time_of_zero};
 pub(super) use self::names::label_name;
 pub use self::outline::ResourcePoints;
@@ -61,6 +64,8 @@ pub struct PrometheusOptions {
     pub resource_labels: bool,
     /// Also add the attributes that `job` and `instance` consist of to `target_info`.
     pub keep_identifying: bool,
+    /// Make one native histogram with custom buckets of a histogram with explicit bounds.
+    pub custom_buckets: bool,
 }
 
 /// The result of translating a resource's metrics.
@@ -107,6 +112,7 @@ impl Resource<'_> {
         };
         let bounds = BoundTexts::default();
         let mut translation = Translation {
+            has_custom_buckets: options.custom_buckets,
             writer,
             deltas,
             now,
@@ -118,7 +124,7 @@ impl Resource<'_> {
         let mut latest_ms = 0;
         for scope_metrics in all(self.metrics, resource_items::SCOPES) {
             let scope = last(scope_metrics, scope_items::SCOPE);
-            let base = self.base(options, scope, last(scope_metrics, scope_items::SCHEMA_URL));
+            let base = self.base(options, scope);
             let mut layout = Layout::new(&base);
             translation.latest_ms = 0;
             for metric in all(scope_metrics, scope_items::ITEMS) {
@@ -145,6 +151,7 @@ impl Resource<'_> {
 }
 
 struct Translation<'a> {
+    has_custom_buckets: bool,
     writer: Writer,
     deltas: &'a Deltas,
     now: Instant,
@@ -386,32 +393,8 @@ impl Translation<'_> {
     }
 
     fn explicit(&mut self, metric: &Metric<'_>, point: Point<'_>) -> Result<(), &'static str> {
-        let mut histogram = Explicit::default();
-        for (number, field) in fields(point.bytes) {
-            match (number, field) {
-                (data_point::COUNT, Field::Fixed64(count)) => histogram.count = count,
-                (data_point::SUM, Field::Fixed64(bits)) => {
-                    histogram.sum = Some(f64::from_bits(bits))
-                }
-                (histogram_point::BUCKET_COUNTS, field) => {
-                    fixed64s(field, |count| histogram.counts.push(count))
-                }
-                (histogram_point::EXPLICIT_BOUNDS, field) => {
-                    fixed64s(field, |bits| histogram.bounds.push(f64::from_bits(bits)))
-                }
-                _ => {}
-            }
-        }
-        let buckets = histogram.bounds.len() + 1;
-        if histogram.counts.len() != buckets && !(histogram.counts.is_empty() && buckets == 1) {
-            return Err("the buckets of a histogram are not one more than its bounds");
-        }
-        if !histogram.bounds.is_sorted_by(|one, other| one < other)
-            || histogram.bounds.first().is_some_and(|it| it.is_nan())
-        {
-            return Err("the bounds of a histogram do not grow");
-        }
-        self.room(buckets + 2, point.labels)?;
+        let mut histogram = Explicit::read(point.bytes)?;
+        self.room(histogram.bounds.len() + 3, point.labels)?;
         if let Some(Total::Explicit(total)) =
             self.total(metric, &point, || Total::Explicit(histogram.clone()))?
         {
@@ -422,6 +405,16 @@ impl Translation<'_> {
     }
 
     fn push_explicit(&mut self, metric: &Metric<'_>, mut point: Point<'_>, histogram: &Explicit) {
+        if self.has_custom_buckets && point.is_stale {
+            return self.push(&point, metric.family, None, STALE_NAN);
+        }
+        // Counts that contradict each other have no native form, and become the classic series.
+        if self.has_custom_buckets
+            && let Some(native) = histogram.native()
+        {
+            self.push(&point, metric.family, None, native.sum);
+            return self.add(point.exemplars, Some(native));
+        }
         let value = |value: f64| if point.is_stale { STALE_NAN } else { value };
         let [sum, count, bucket] = &metric.parts;
         if let Some(total) = histogram.sum {
@@ -455,31 +448,7 @@ impl Translation<'_> {
     }
 
     fn exponential(&mut self, metric: &Metric<'_>, point: Point<'_>) -> Result<(), &'static str> {
-        let mut histogram = Exponential::default();
-        for (number, field) in fields(point.bytes) {
-            match (number, field) {
-                (data_point::COUNT, Field::Fixed64(count)) => histogram.count = count,
-                (data_point::SUM, Field::Fixed64(bits)) => {
-                    histogram.sum = Some(f64::from_bits(bits))
-                }
-                (exponential_point::SCALE, Field::Varint(scale)) => {
-                    histogram.scale = unzigzag(scale)
-                }
-                (exponential_point::ZERO_COUNT, Field::Fixed64(count)) => {
-                    histogram.zero_count = count
-                }
-                (exponential_point::POSITIVE, Field::Bytes(inside)) => {
-                    histogram.buckets[0] = Buckets::read(inside)
-                }
-                (exponential_point::NEGATIVE, Field::Bytes(inside)) => {
-                    histogram.buckets[1] = Buckets::read(inside)
-                }
-                (exponential_point::ZERO_THRESHOLD, Field::Fixed64(bits)) => {
-                    histogram.zero_threshold = f64::from_bits(bits)
-                }
-                _ => {}
-            }
-        }
+        let histogram = Exponential::read(point.bytes);
         self.room(1, point.labels)?;
         if point.is_stale {
             self.total(metric, &point, || {
@@ -661,6 +630,75 @@ impl Translation<'_> {
                 exemplars,
             });
         }
+    }
+}
+
+impl Explicit {
+    /// Reads a data point. An error is the reason why it is no histogram.
+    fn read(point: &[u8]) -> Result<Self, &'static str> {
+        let mut histogram = Explicit::default();
+        for (number, field) in fields(point) {
+            match (number, field) {
+                (data_point::COUNT, Field::Fixed64(count)) => histogram.count = count,
+                (data_point::SUM, Field::Fixed64(bits)) => {
+                    histogram.sum = Some(f64::from_bits(bits))
+                }
+                (histogram_point::BUCKET_COUNTS, field) => {
+                    fixed64s(field, |count| histogram.counts.push(count))
+                }
+                (histogram_point::EXPLICIT_BOUNDS, field) => {
+                    fixed64s(field, |bits| histogram.bounds.push(f64::from_bits(bits)))
+                }
+                _ => {}
+            }
+        }
+        let buckets = histogram.bounds.len() + 1;
+        if histogram.counts.len() != buckets && !(histogram.counts.is_empty() && buckets == 1) {
+            return Err("the buckets of a histogram are not one more than its bounds");
+        }
+        if !histogram.bounds.is_sorted_by(|one, other| one < other)
+            || histogram.bounds.first().is_some_and(|it| it.is_nan())
+        {
+            return Err("the bounds of a histogram do not grow");
+        }
+        Ok(histogram)
+    }
+}
+
+impl Exponential {
+    /// Reads a data point.
+    fn read(point: &[u8]) -> Self {
+        let mut histogram = Exponential::default();
+        for (number, field) in fields(point) {
+            match (number, field) {
+                (data_point::COUNT, Field::Fixed64(count)) => histogram.count = count,
+                (data_point::SUM, Field::Fixed64(bits)) => {
+                    histogram.sum = Some(f64::from_bits(bits))
+                }
+                (exponential_point::SCALE, Field::Varint(scale)) => {
+                    histogram.scale = unzigzag(scale)
+                }
+                (exponential_point::ZERO_COUNT, Field::Fixed64(count)) => {
+                    histogram.zero_count = count
+                }
+                (exponential_point::POSITIVE, Field::Bytes(inside)) => {
+                    histogram.buckets[0] = Buckets::read(inside)
+                }
+                (exponential_point::NEGATIVE, Field::Bytes(inside)) => {
+                    histogram.buckets[1] = Buckets::read(inside)
+                }
+                (exponential_point::ZERO_THRESHOLD, Field::Fixed64(bits)) => {
+                    histogram.zero_threshold = f64::from_bits(bits)
+                }
+                _ => {}
+            }
+        }
+        histogram
+    }
+
+    /// Returns the histogram if its buckets can be added to others.
+    fn checked(self) -> Result<Self, &'static str> {
+        self.native().map(|_| self)
     }
 }
 

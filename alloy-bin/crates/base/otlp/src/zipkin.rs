@@ -157,7 +157,10 @@ pub fn zipkin_json_to_otlp(
     bytes_max: usize,
 ) -> Result<OtlpBatch, ZipkinError> {
     let mut collected = Collected::new(reads_tags, bytes_max);
-    model::each_in_json(text, |span| collected.add(span))?;
+    let mended = alloy_formats::mended_json(text);
+    model::each_in_json(mended.as_deref().unwrap_or(text), |span| {
+        collected.add(span)
+    })?;
     Ok(collected.finish())
 }
 
@@ -387,8 +390,8 @@ fn put_status(out: &mut Vec<u8>, tags: &mut Tags) {
     let (mut code, mut message) = (status_code::UNSET, String::new());
     if let Some(name) = tags.remove("otel.status_code") {
         code = match name.as_str() {
-            "STATUS_CODE_OK" | "Ok" => status_code::OK,
-            "STATUS_CODE_ERROR" | "Error" => status_code::ERROR,
+            "STATUS_CODE_OK" | "OK" | "Ok" => status_code::OK,
+            "STATUS_CODE_ERROR" | "ERROR" | "Error" => status_code::ERROR,
             _ => status_code::UNSET,
         };
         message = tags.remove("otel.status_description").unwrap_or_default();

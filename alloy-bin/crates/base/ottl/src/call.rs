@@ -145,6 +145,11 @@ impl Call {
         !matches!(self.arguments[at], Argument::Missing)
     }
 
+    /// True if the argument is written as a value.
+    pub(crate) fn is_constant(&self, at: usize) -> bool {
+        matches!(self.arguments[at], Argument::Value(Expression::Constant(_)))
+    }
+
     /// Returns an argument of any type. A missing one is nil.
     pub(crate) fn any<'b>(
         &'b self,

@@ -405,6 +405,7 @@ fn finish(batch: &OtlpBatch, request: &Message<'_>) -> Result<OtlpBatch, Fault> 
     Ok(OtlpBatch {
         dropped: Arc::clone(&batch.dropped),
         shared_lane: batch.shared_lane,
+        headers: batch.headers.clone(),
         ..checked
     })
 }

@@ -13,6 +13,7 @@ use alloy_go_compat::time::MONTHS;
 use bytes::{Buf, Bytes, BytesMut};
 
 use crate::message::priority;
+pub(crate) use alloy_server::streams::Rest;
 
 /// The longest message that ends with a line end. `max_message_length` cannot be lower than this
 /// there: Alloy has no limit, and Loki's default limit for a line is the same.
@@ -72,19 +73,6 @@ enum Skip {
     Message {
         has_priority: bool,
     },
-}
-
-/// The kind of the bytes that follow.
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) enum Rest {
-    /// More bytes may come at once.
-    Comes,
-    /// No byte has come for a while.
-    Pauses,
-    /// No byte has come for so long that no packet is on its way.
-    Stalls,
-    /// The stream has ended.
-    Ended,
 }
 
 impl Frames {

@@ -1,8 +1,6 @@
 //! The delivery of lines. A sender always has the same lane, which keeps its lines in order, also across connections.
 
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::{Mutex, Notify};
@@ -11,20 +9,12 @@ use tokio_util::sync::CancellationToken;
 use twox_hash::XxHash64;
 
 use alloy_component::log_source::{LineQueue, Release};
-use alloy_component::{Attempt, ConsumeError, Fanout, Health};
+use alloy_component::{Fanout, Health};
 use alloy_formats::telemetry::{Labels, LogBatch};
-use alloy_system::{Reason, discard};
+use alloy_server::streams::Forwarder;
 
 /// The number of batches that can be forwarded at the same time.
 pub(crate) const LANES: usize = 8;
-/// The time for which a stopping component waits for receivers whose reserve is full, too.
-const STOP_PATIENCE: Duration = Duration::from_secs(3);
-
-const NO_ROOM_AT_STOP: Reason = Reason::lost(
-    "no_room_at_stop",
-    "the receivers had no room for syslog messages while the component stopped",
-    "Give the WAL of the endpoint more room, or restart the agent after the endpoint is back.",
-);
 
 /// A line with its labels and its timestamp.
 pub(crate) type Line = (Labels, i64, Bytes);
@@ -35,11 +25,8 @@ pub(crate) struct Lanes {
     queues: [Mutex<LineQueue<()>>; LANES],
     /// Notified when a queue begins to hold lines back.
     holds: Notify,
-    stopping: CancellationToken,
-    /// Set when a stopping component has waited for room in vain.
-    has_given_up: AtomicBool,
+    forwarder: Forwarder,
     closed: CancellationToken,
-    health: Health,
 }
 
 impl Lanes {
@@ -53,10 +40,8 @@ impl Lanes {
         Lanes {
             queues: std::array::from_fn(queue),
             holds: Notify::new(),
-            stopping: CancellationToken::new(),
-            has_given_up: AtomicBool::new(false),
+            forwarder: Forwarder::new(health),
             closed: CancellationToken::new(),
-            health,
         }
     }
 
@@ -94,7 +79,7 @@ impl Lanes {
             self.holds.notify_one();
         }
         match batch {
-            Some(batch) if self.deliver(&batch, next).await => batch.len(),
+            Some(batch) if self.forwarder.deliver(&batch, batch.len(), next).await => batch.len(),
             _ => 0,
         }
     }
@@ -117,52 +102,11 @@ impl Lanes {
     /// Lets lines use the reserve of a full log from now on. Their senders take them for delivered, and cannot wait for the
     /// next start.
     pub(crate) fn begin_stop(&self) {
-        self.stopping.cancel();
+        self.forwarder.begin_stop();
     }
 
     /// Ends the waiting for continuations, because no further message comes.
     pub(crate) fn close(&self) {
         self.closed.cancel();
-    }
-
-    /// Returns false if the lines are lost.
-    async fn deliver(&self, batch: &LogBatch, next: &Fanout<LogBatch>) -> bool {
-        let (was_refused, refusal) = (AtomicBool::new(false), Notify::new());
-        let refused = |error: &ConsumeError| {
-            was_refused.store(true, Relaxed);
-            self.health.unhealthy(error.to_string());
-            if self.stopping.is_cancelled() {
-                refusal.notify_one();
-            }
-        };
-        tokio::select! {
-            biased;
-            () = refusal.notified() => {}
-            () = next.deliver(batch, refused) => {
-                if was_refused.load(Relaxed) {
-                    self.health.ok();
-                }
-                return true;
-            }
-        }
-        let patience = if self.has_given_up.load(Relaxed) {
-            Duration::ZERO
-        } else {
-            STOP_PATIENCE
-        };
-        let into_reserve = Attempt::Committed.scope(next.complete(batch));
-        let is_taken = matches!(
-            tokio::time::timeout(patience, into_reserve).await,
-            Ok(Ok(()))
-        );
-        if !is_taken {
-            self.has_given_up.store(true, Relaxed);
-            discard(
-                &NO_ROOM_AT_STOP,
-                batch.len() as u64,
-                format_args!("the reserve of a WAL is full, too"),
-            );
-        }
-        is_taken
     }
 }

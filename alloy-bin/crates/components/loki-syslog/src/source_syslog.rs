@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
 use anyhow::Context as _;
 use async_trait::async_trait;
@@ -21,9 +20,6 @@ use crate::tcp::Port;
 use crate::udp;
 
 pub use crate::arguments::Arguments;
-
-/// The wait before a port is opened again: it doubles from the first to the last of these values.
-const RETRY: std::ops::Range<Duration> = Duration::from_millis(250)..Duration::from_secs(15);
 
 /// The `loki.source.syslog` component.
 pub struct SourceSyslog {
@@ -145,8 +141,7 @@ fn taken_apart(
     )
 }
 
-/// Opens the port and serves it. Another component may use the port until it has stopped, so this
-/// retries until the port is free.
+/// Opens the port and serves it.
 async fn listen(
     port: Arc<Port>,
     opening: Arc<Opening>,
@@ -154,39 +149,33 @@ async fn listen(
     health: alloy_component::Health,
     stop: CancellationToken,
 ) {
-    let mut wait = RETRY.start;
-    while !stop.is_cancelled() {
-        let Socket {
-            address, protocol, ..
-        } = &port.socket;
-        let note = |bound: std::io::Result<SocketAddr>| {
-            health.ok();
-            let id = &*port.intake.id;
-            tracing::info!(component_id = id, %address, ?protocol, tls = port.tls.is_some(), "taking syslog messages");
-            open.lock().unwrap_or_else(PoisonError::into_inner)[port.index] = bound.ok();
-        };
-        let opened = match protocol {
-            Protocol::Tcp => listen_tcp(address).await.map(|tcp| (Some(tcp), None)),
-            Protocol::Udp => listen_udp(address).await.map(|udp| (None, Some(udp))),
-        };
-        opening.end();
-        match opened {
-            Ok((Some(tcp), _)) => {
+    let Socket {
+        address, protocol, ..
+    } = &port.socket;
+    let id = &*port.intake.id;
+    let note = |bound: std::io::Result<SocketAddr>| {
+        tracing::info!(component_id = id, %address, ?protocol, tls = port.tls.is_some(), "taking syslog messages");
+        open.lock().unwrap_or_else(PoisonError::into_inner)[port.index] = bound.ok();
+    };
+    match protocol {
+        Protocol::Tcp => {
+            if let Some(tcp) = opening
+                .until_open((id, address), &health, &stop, || listen_tcp(address))
+                .await
+            {
                 note(tcp.local_addr());
-                return port.serve(tcp, stop).await;
-            }
-            Ok((None, Some(udp))) => {
-                note(udp.local_addr());
-                return udp::serve(udp, port.intake.clone(), port.index, &port.socket, stop).await;
-            }
-            Ok((None, None)) => return,
-            Err(error) => {
-                health.unhealthy(format!("cannot listen on {address}: {error}"));
-                tracing::warn!(component_id = &*port.intake.id, %address, %error, "cannot listen, trying again");
+                port.clone().over_tcp().serve(tcp, stop).await;
             }
         }
-        let _ = tokio::time::timeout(wait, stop.cancelled()).await;
-        wait = (wait * 2).min(RETRY.end);
+        Protocol::Udp => {
+            if let Some(udp) = opening
+                .until_open((id, address), &health, &stop, || listen_udp(address))
+                .await
+            {
+                note(udp.local_addr());
+                udp::serve(udp, port.intake.clone(), port.index, &port.socket, stop).await;
+            }
+        }
     }
 }
 

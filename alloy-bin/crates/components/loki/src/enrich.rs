@@ -21,7 +21,7 @@ impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
         Arguments {
             forward_to: body.required("forward_to"),
-            enrichment: Enrichment::by_one_label(body, "logs_match_label"),
+            enrichment: Enrichment::read(body, "log"),
         }
     }
 }

@@ -27,6 +27,7 @@ pub mod processing;
 pub mod processor_attributes;
 pub mod processor_batch;
 pub mod processor_filter;
+pub mod processor_groupbyattrs;
 #[cfg(feature = "kubernetes")]
 pub mod processor_k8sattributes;
 pub mod processor_memory_limiter;

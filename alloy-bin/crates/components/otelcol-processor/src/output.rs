@@ -55,6 +55,10 @@ impl Decode for DebugMetrics {
     fn decode(body: &mut Body<'_>) -> Self {
         let why = "there are no such metrics here";
         alloy_config::always(body, "disable_high_cardinality_metrics", true, why);
+        alloy_config::ignore_with_warning(
+            body,
+            &[("level", "a component always has all its metrics")],
+        );
         DebugMetrics
     }
 }

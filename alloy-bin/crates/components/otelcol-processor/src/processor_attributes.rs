@@ -7,7 +7,7 @@ use crate::matching::Selection;
 use crate::processing::Process;
 use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
 use alloy_formats::hex;
-use alloy_formats::telemetry::{OtlpBatch, Signal};
+use alloy_formats::telemetry::{OtlpBatch, RequestHeaders, Signal};
 use alloy_go_compat::internal::parse_float;
 use alloy_go_compat::regex::go_regex;
 use alloy_otlp_core::{AnyValue, Attributes, OtlpEditor, OtlpItem, Scalar, edit_otlp};
@@ -36,7 +36,7 @@ impl Process for ProcessorAttributes {
             batch,
             &mut Edit {
                 processor: self,
-                signal: batch.signal,
+                batch,
             },
         )
     }
@@ -44,18 +44,18 @@ impl Process for ProcessorAttributes {
 
 struct Edit<'p> {
     processor: &'p ProcessorAttributes,
-    signal: Signal,
+    batch: &'p OtlpBatch,
 }
 
 impl OtlpEditor for Edit<'_> {
     const READS_ITEMS: bool = true;
 
     fn item(&mut self, item: &mut OtlpItem<'_, '_>) -> bool {
-        if self.processor.selection.has(self.signal, item) {
+        if self.processor.selection.has(self.batch.signal, item) {
             self.processor
                 .actions
                 .iter()
-                .for_each(|action| action.apply(&mut item.attributes));
+                .for_each(|action| action.apply(&mut item.attributes, self.batch));
         }
         true
     }
@@ -78,6 +78,10 @@ enum Action {
 enum Source {
     Value(AnyValue<'static>),
     Attribute(String),
+    /// A header of the request.
+    Header(String),
+    /// The address of the client.
+    Client,
 }
 
 /// An attribute's name, an expression that matches a part of names, or both.
@@ -107,9 +111,9 @@ impl FromValue for Type {
 
 /// The arguments of each action, except for `key`. An action refuses the others.
 const ARGUMENTS: [(&str, &[&str]); 7] = [
-    ("insert", &["value", "from_attribute"]),
-    ("update", &["value", "from_attribute"]),
-    ("upsert", &["value", "from_attribute"]),
+    ("insert", &["value", "from_attribute", "from_context"]),
+    ("update", &["value", "from_attribute", "from_context"]),
+    ("upsert", &["value", "from_attribute", "from_context"]),
     ("delete", &["pattern"]),
     ("hash", &["pattern"]),
     ("extract", &["pattern"]),
@@ -123,8 +127,17 @@ impl Decode for Action {
         let name: String = body.optional("key", String::new());
         let value: Option<AttributeValue> = body.optional("value", None);
         let from_attribute: String = body.optional("from_attribute", String::new());
-        let headers = "no component here reads the headers of requests; leave the action out";
-        alloy_config::only(body, "from_context", String::new(), headers);
+        let from_context: String = body.optional("from_context", String::new());
+        let header = from_context
+            .strip_prefix("metadata.")
+            .unwrap_or(&from_context)
+            .to_ascii_lowercase();
+        if RequestHeaders::is_credential(&header) {
+            body.error_at(
+                "from_context",
+                "may name a credential, which is never stored; use another header",
+            );
+        }
         let pattern: String = body.optional("pattern", String::new());
         let converted_type: Option<Type> = match body.optional("converted_type", String::new()) {
             empty if empty.is_empty() => None,
@@ -143,6 +156,7 @@ impl Decode for Action {
         let set = [
             ("value", value.is_some()),
             ("from_attribute", !from_attribute.is_empty()),
+            ("from_context", !header.is_empty()),
             ("pattern", !pattern.is_empty()),
             ("converted_type", converted_type.is_some()),
         ];
@@ -168,14 +182,17 @@ impl Decode for Action {
         };
         match action.as_str() {
             "insert" | "update" | "upsert" => {
-                if set[0].1 == set[1].1 {
+                if set[..3].iter().filter(|(_, is_set)| *is_set).count() != 1 {
                     body.error(format!(
-                        "the action {action:?} needs either value or from_attribute"
+                        "the action {action:?} needs either value or from_attribute, or from_context"
                     ));
                 }
-                let source = value.map_or(Source::Attribute(from_attribute), |value| {
-                    Source::Value(value.0)
-                });
+                let source = match (value, header.as_str()) {
+                    (Some(value), _) => Source::Value(value.0),
+                    (None, "") => Source::Attribute(from_attribute),
+                    (None, "client.address") => Source::Client,
+                    (None, _) => Source::Header(header),
+                };
                 match action.as_str() {
                     "insert" => Action::Insert(name, source),
                     "update" => Action::Update(name, source),
@@ -221,19 +238,19 @@ impl Decode for Action {
 }
 
 impl Action {
-    fn apply(&self, attributes: &mut Attributes<'_>) {
+    fn apply(&self, attributes: &mut Attributes<'_>, batch: &OtlpBatch) {
         match self {
             Action::Insert(name, source) => {
                 if attributes.get(name).is_none() {
-                    source.put(name, attributes);
+                    source.put(name, attributes, batch);
                 }
             }
             Action::Update(name, source) => {
                 if attributes.get(name).is_some() {
-                    source.put(name, attributes);
+                    source.put(name, attributes, batch);
                 }
             }
-            Action::Upsert(name, source) => source.put(name, attributes),
+            Action::Upsert(name, source) => source.put(name, attributes, batch),
             Action::Delete(Names {
                 name,
                 pattern: None,
@@ -260,10 +277,18 @@ impl Action {
 
 impl Source {
     /// Sets the attribute, unless the source does not exist.
-    fn put(&self, name: &str, attributes: &mut Attributes<'_>) {
+    fn put(&self, name: &str, attributes: &mut Attributes<'_>, batch: &OtlpBatch) {
         let value = match self {
             Source::Value(value) => Some(value.clone()),
             Source::Attribute(source) => attributes.get(source).cloned(),
+            Source::Header(header) => batch
+                .headers
+                .as_ref()
+                .and_then(|all| all.find(header))
+                .map(AnyValue::text),
+            Source::Client => batch
+                .client
+                .map(|client| AnyValue::text(&client.to_string())),
         };
         if let Some(value) = value {
             attributes.set(name, value);

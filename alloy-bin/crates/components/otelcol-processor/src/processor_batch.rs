@@ -36,9 +36,9 @@ struct Sizes {
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
         body.block::<DebugMetrics>("debug_metrics");
-        let headers = "receivers do not pass on the headers of requests";
-        alloy_config::ignore_with_warning(body, &[("metadata_cardinality_limit", headers)]);
-        alloy_config::refused(body, &[("metadata_keys", headers)]);
+        let kept = "messages are combined only if all headers of their requests are equal";
+        alloy_config::ignore_with_warning(body, &[("metadata_cardinality_limit", kept)]);
+        let _: Vec<String> = body.optional("metadata_keys", Vec::new());
         let timeout: Duration = body.optional("timeout", Duration::from_millis(200));
         let mut sizes = Sizes {
             send: body.optional("send_batch_size", 2000),
@@ -180,7 +180,7 @@ impl Component for ProcessorBatch {
     fn collect(&self, page: &mut Page) {
         self.shared.collect(page);
         write_metrics! { page,
-            /// Groups of messages with the same headers: one, because receivers do not pass them on.
+            /// Groups of messages with the same headers: one, because no message waits for others.
             gauge("otelcol_processor_batch_metadata_cardinality") = 1.0,
         }
     }
@@ -257,13 +257,19 @@ async fn fill(
         sent.fetch_add(1, Ordering::Relaxed);
         // A sender that no longer waits has given up, and will send its message again.
         all.retain(|waiting| waiting.attempt == Attempt::Last || !waiting.answer.is_closed());
-        // A refusal means something else for each kind of attempt, and each shared lane has its own order in a cluster.
-        let kind = |waiting: &Waiting| (waiting.attempt, waiting.batch.shared_lane);
-        while let Some(first @ (attempt, _)) = all.first().map(kind) {
+        // A refusal means something else for each kind of attempt, each shared lane has its own order in a cluster, and tenants are never mixed.
+        let kind = |waiting: &Waiting| {
+            (
+                waiting.attempt,
+                waiting.batch.shared_lane,
+                waiting.batch.headers.clone(),
+            )
+        };
+        while let Some(first) = all.first().map(kind) {
             let same = all
                 .extract_if(.., |waiting| kind(waiting) == first)
                 .collect();
-            attempt.scope(send(sizes, shared, same)).await;
+            first.0.scope(send(sizes, shared, same)).await;
         }
     }
 }

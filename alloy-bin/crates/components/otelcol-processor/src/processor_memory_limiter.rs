@@ -48,6 +48,16 @@ impl Amount {
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
         body.block::<DebugMetrics>("debug_metrics");
+        let collections = [
+            "min_gc_interval_when_soft_limited",
+            "min_gc_interval_when_hard_limited",
+            "max_gc_interval_when_soft_limited",
+            "max_gc_interval_when_hard_limited",
+        ];
+        alloy_config::ignore_with_warning(
+            body,
+            &collections.map(|name| (name, "there is no garbage collector")),
+        );
         let check_interval = body.required("check_interval");
         if check_interval == Duration::ZERO && body.has("check_interval") {
             body.error_at(

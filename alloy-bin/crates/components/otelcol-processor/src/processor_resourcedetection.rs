@@ -47,7 +47,7 @@ enum Detector {
 
 /// Detectors of Alloy that ask a service of a cloud provider or of another system, with the attributes
 /// that identify it.
-const REFUSED: [(&str, &str); 23] = [
+const REFUSED: [(&str, &str); 25] = [
     ("akamai", "cloud.provider=akamai_cloud"),
     ("aks", "cloud.provider=azure,cloud.platform=azure.aks"),
     (
@@ -55,6 +55,14 @@ const REFUSED: [(&str, &str); 23] = [
         "cloud.provider=alibaba_cloud,cloud.platform=alibaba_cloud_ecs",
     ),
     ("azure", "cloud.provider=azure,cloud.platform=azure.vm"),
+    (
+        "azureappservice",
+        "cloud.provider=azure,cloud.platform=azure.app_service",
+    ),
+    (
+        "azurecontainerapps",
+        "cloud.provider=azure,cloud.platform=azure.container_apps",
+    ),
     ("consul", "cloud.region=DATACENTER,host.name=NODE"),
     ("digitalocean", "cloud.provider=digitalocean"),
     ("dynatrace", "dt.entity.host=HOST"),
@@ -96,7 +104,17 @@ impl Decode for Arguments {
         let docker = body.block_or_empty("docker", Docker::decode);
         #[cfg(feature = "kubernetes")]
         let node = body.block_or_empty("kubernetes_node", KubernetesNode::decode);
-        body.unsupported(&REFUSED.map(|(name, _)| name));
+        body.unsupported(
+            &REFUSED.map(|(name, _)| name),
+            "put the attributes into OTEL_RESOURCE_ATTRIBUTES, and use the detector \"env\"",
+        );
+        alloy_config::ignore_with_warning(
+            body,
+            &[(
+                "retry",
+                "a detector that fails is asked again until it answers",
+            )],
+        );
         let mut detectors = Vec::new();
         for name in &names {
             detectors.push(match name.as_str() {

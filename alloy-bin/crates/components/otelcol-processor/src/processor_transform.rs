@@ -47,6 +47,12 @@ const SIGNALS: [(Signal, &str); 3] = [
 
 fn read_group(body: &mut Body<'_>, signal: Signal, mode: ErrorMode) -> Option<Statements> {
     let Mode(mode) = body.optional("error_mode", Mode(mode));
+    alloy_config::only(
+        body,
+        "shared_cache",
+        false,
+        "each block has a cache of its own here; put the statements into one block",
+    );
     let context = read_context(body, signal);
     if context.is_none() && !body.has("context") {
         body.error("missing required attribute \"context\"; the block \"statements\" needs none");

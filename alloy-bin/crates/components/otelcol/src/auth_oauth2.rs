@@ -1,8 +1,9 @@
-//! `otelcol.auth.oauth2`: tokens that exporters fetch with client credentials (RFC 6749, section 4.4).
+//! `otelcol.auth.oauth2`: tokens that exporters fetch with client credentials (RFC 6749, section 4.4), or with an
+//! assertion (RFC 7523).
 
 use super::authentication::Credentials;
 use crate::otlp::{ClientTls, DebugMetrics, Handler};
-use alloy_config::{Body, Decode, ignore_with_warning, only, refused};
+use alloy_config::{Body, Decode, ignore_with_warning, refused};
 use alloy_http::{self as http_client, OAuth2Options};
 
 /// The arguments of `otelcol.auth.oauth2`.
@@ -12,29 +13,12 @@ pub struct OAuth2(OAuth2Options);
 impl Decode for OAuth2 {
     fn decode(body: &mut Body<'_>) -> Self {
         body.block::<DebugMetrics>("debug_metrics");
-        let secret = "use client_id with client_secret or client_secret_file";
         refused(
             body,
-            &[
-                (
-                    "client_id_file",
-                    "write the ID into client_id, for example with local.file",
-                ),
-                ("client_certificate_key_id", secret),
-                ("client_certificate_key", secret),
-                ("client_certificate_key_file", secret),
-                ("signature_algorithm", secret),
-                ("iss", secret),
-                ("audience", "add it to endpoint_params"),
-                ("claims", secret),
-            ],
-        );
-        let grant = "client_credentials".to_owned();
-        only(
-            body,
-            "grant_type",
-            grant,
-            "only the grant type \"client_credentials\" is supported",
+            &[(
+                "client_id_file",
+                "write the ID into client_id, for example with local.file",
+            )],
         );
         let renewed = "tokens are renewed 10s before they expire";
         ignore_with_warning(

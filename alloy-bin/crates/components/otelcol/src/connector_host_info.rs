@@ -35,8 +35,10 @@ pub struct Arguments {
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
         body.block::<DebugMetrics>("debug_metrics");
-        let identifiers: Vec<String> =
-            body.optional("host_identifiers", vec!["host.id".to_owned()]);
+        let identifiers: Vec<String> = body.optional(
+            "host_identifiers",
+            vec!["k8s.node.name".to_owned(), "host.id".to_owned()],
+        );
         if identifiers.is_empty() && body.has("host_identifiers") {
             body.error_at("host_identifiers", "must not be empty");
         }

@@ -247,6 +247,10 @@ impl Owner for Observer {
         self.graph().take_moving(owner)
     }
 
+    fn has_strays(&self) -> bool {
+        self.graph().has_strays
+    }
+
     async fn adopt(&self, content: Bytes) -> Result<(), String> {
         self.graph().adopt(&content)
     }

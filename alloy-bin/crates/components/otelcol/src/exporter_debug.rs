@@ -54,6 +54,10 @@ impl Decode for Arguments {
             true,
             "the component writes to the agent's log",
         );
+        alloy_config::ignore_with_warning(
+            body,
+            &[("output_paths", "the component writes to the agent's log")],
+        );
         Arguments {
             verbosity: body.optional("verbosity", Verbosity::Basic),
             initial: body.optional("sampling_initial", 2),

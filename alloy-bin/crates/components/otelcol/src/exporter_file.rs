@@ -49,7 +49,14 @@ impl Decode for Arguments {
             body,
             &[("compression", "compress rotated files with another program")],
         );
-        body.unsupported(&["group_by", "encoding", "compression_params"]);
+        body.unsupported(
+            &["group_by"],
+            "use one exporter for each file, behind otelcol.processor.filter",
+        );
+        body.unsupported(
+            &["encoding", "compression_params"],
+            "format and compression alone decide how a file is written; remove it",
+        );
         let path: String = body.required("path");
         let rotation = if body.has("rotation") {
             Rotation::of_object(body)

@@ -41,6 +41,13 @@ impl Decode for Arguments {
             "data waits in the WAL, and `protocol` > `otlp` has the settings for its requests";
         let outer = ["sending_queue", "retry_on_failure", "timeout"];
         ignore_with_warning(body, &outer.map(|name| (name, why)));
+        let by_service = "use routing_key = \"traceID\" or \"service\"";
+        alloy_config::only(
+            body,
+            "routing_attributes",
+            Vec::<String>::new(),
+            &format!("routing by attributes is not supported here; {by_service}"),
+        );
         let Protocol(protocol) = body.required_block("protocol");
         Arguments {
             protocol,
@@ -106,6 +113,7 @@ impl SinkArguments for Arguments {
             }) as Arc<dyn Backends>
         };
         let destination = Destination {
+            is_json: false,
             client,
             // For labels. Requests go to the endpoints of the slots.
             urls: grpc_urls("backends", client.insecure).map_err(anyhow::Error::msg)?,

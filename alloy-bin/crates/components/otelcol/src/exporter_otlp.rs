@@ -55,6 +55,7 @@ impl SinkArguments for Arguments {
 
     fn open(&self, context: &Context) -> anyhow::Result<Exporter> {
         let destination = Destination {
+            is_json: false,
             client: &self.client.0,
             urls: grpc_urls(&self.client.0.endpoint, self.client.0.insecure)
                 .map_err(anyhow::Error::msg)?,

@@ -17,6 +17,7 @@ use alloy_http::parse_url;
 pub struct Arguments {
     client: Client,
     urls: [String; 3],
+    is_json: bool,
     common: Common,
 }
 
@@ -29,12 +30,10 @@ struct Client {
 
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
-        alloy_config::only(
-            body,
-            "encoding",
-            "proto".to_owned(),
-            "only \"proto\" is supported",
-        );
+        let encoding = body.optional("encoding", "proto".to_owned());
+        if !["proto", "json"].contains(&encoding.as_str()) {
+            body.error_at("encoding", "must be \"proto\" or \"json\"");
+        }
         let client: Client = body.required_block("client");
         let base = client.common.endpoint.trim_end_matches('/').to_owned();
         let path = |signal: Signal| format!("{base}/v1/{}", signal.name());
@@ -56,6 +55,7 @@ impl Decode for Arguments {
         Arguments {
             client,
             urls,
+            is_json: encoding == "json",
             common: Common::read(body),
         }
     }
@@ -74,6 +74,7 @@ impl Decode for Client {
                     "HTTP/2 is used where the endpoint offers it",
                 ),
                 ("idle_conn_timeout", KEPT),
+                ("keepalive", KEPT),
                 ("max_conns_per_host", KEPT),
                 ("max_idle_conns", KEPT),
                 ("max_idle_conns_per_host", KEPT),
@@ -118,6 +119,7 @@ impl SinkArguments for Arguments {
             dialect: Dialect::OtlpHttp,
             timeout: self.client.timeout,
             balance: None,
+            is_json: self.is_json,
         };
         Exporter::open_in(&self.common, &destination, context)
     }

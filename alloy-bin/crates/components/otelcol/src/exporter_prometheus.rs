@@ -58,8 +58,6 @@ struct ActiveSettings {
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
         body.block::<DebugMetrics>("debug_metrics");
-        let listed = "histograms with listed bounds become the classic series here; leave it out";
-        alloy_config::only(body, "convert_classic_histograms_to_nhcb", false, listed);
         alloy_config::only(
             body,
             "start_timestamp_zero_ingestion",
@@ -81,6 +79,7 @@ impl Decode for Arguments {
             suffixes: body.optional("add_metric_suffixes", true),
             resource_labels: body.optional("resource_to_telemetry_conversion", false),
             keep_identifying: body.optional("keep_identifying_resource_attributes", false),
+            custom_buckets: body.optional("convert_classic_histograms_to_nhcb", false),
         };
         let gc_frequency = body.optional("gc_frequency", Duration::from_secs(300));
         if gc_frequency.is_zero() {

@@ -22,13 +22,16 @@ pub mod exporter_otlphttp;
 pub mod exporter_prometheus;
 mod filelog;
 mod losses;
+mod multiline;
 pub mod otlp;
+pub mod processor_deltatocumulative;
 pub mod processor_tail_sampling;
 pub mod receiver_filelog;
 pub mod receiver_jaeger;
 pub mod receiver_loki;
 pub mod receiver_otlp;
 pub mod receiver_prometheus;
+pub mod receiver_tcplog;
 pub mod receiver_zipkin;
 mod screening;
 mod servicegraph;
@@ -36,6 +39,7 @@ mod spanmetrics;
 pub mod storage_file;
 mod summaries;
 mod tail_sampling;
+mod tenants;
 pub mod tracing;
 
 #[cfg(test)]
@@ -45,7 +49,7 @@ use alloy_testing::otlp as test_tools;
 pub use alloy_processors::processor_k8sattributes;
 pub use alloy_processors::{
     Process, Processor, matching, ottl, processor_attributes, processor_batch, processor_filter,
-    processor_memory_limiter, processor_probabilistic_sampler, processor_resourcedetection,
-    processor_transform, sampling,
+    processor_groupbyattrs, processor_memory_limiter, processor_probabilistic_sampler,
+    processor_resourcedetection, processor_transform, sampling,
 };
 pub use authentication::{Authentication, Credentials};

@@ -54,6 +54,9 @@ impl Component for ProcessorTailSampling {
             arguments.output,
         )?);
         let (input, shared) = alloy_traces::input(&context, sharing, trace_buffer.clone());
+        let names = context.ownership.shared();
+        let input: alloy_component::OtelConsumer =
+            Arc::new(crate::tenants::Marking { names, next: input });
         context.exports.set("input", Value::from(input));
         Ok(ProcessorTailSampling {
             trace_buffer,

@@ -11,14 +11,29 @@ use alloy_component::{
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{LogBatch, Signal};
-use alloy_otlp_core::loki_to_otlp;
+use alloy_otlp_core::{loki_to_otlp, loki_to_otlp_resources};
 
 /// The arguments of `otelcol.receiver.loki`.
-pub struct Arguments(Output);
+#[derive(Clone)]
+pub struct Arguments {
+    output: Output,
+    /// True if the labels of a stream become attributes of a resource.
+    has_resources: bool,
+}
 
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
-        Arguments(body.required_block("output"))
+        alloy_config::ignore_with_warning(
+            body,
+            &[(
+                "retry_on_failure",
+                "a source repeats lines until they are taken",
+            )],
+        );
+        Arguments {
+            output: body.required_block("output"),
+            has_resources: body.optional("labels_as_resource_attributes", false),
+        }
     }
 }
 
@@ -27,10 +42,10 @@ pub struct ReceiverLoki {
     bridge: Arc<Bridge>,
 }
 
-struct Bridge(Mutex<Output>);
+struct Bridge(Mutex<Arguments>);
 
 impl Bridge {
-    fn output(&self) -> Output {
+    fn now(&self) -> Arguments {
         self.0
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -46,7 +61,7 @@ impl Component for ReceiverLoki {
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
-        let bridge = Arc::new(Bridge(Mutex::new(arguments.0)));
+        let bridge = Arc::new(Bridge(Mutex::new(arguments)));
         context
             .exports
             .set("receiver", Value::from(bridge.clone() as LogsReceiver));
@@ -58,7 +73,7 @@ impl Component for ReceiverLoki {
     }
 
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
-        *self.bridge.0.lock().unwrap_or_else(PoisonError::into_inner) = arguments.0;
+        *self.bridge.0.lock().unwrap_or_else(PoisonError::into_inner) = arguments;
         Ok(())
     }
 }
@@ -66,21 +81,29 @@ impl Component for ReceiverLoki {
 #[async_trait]
 impl Consumer<LogBatch> for Bridge {
     async fn consume(&self, batch: &LogBatch) -> Result<(), ConsumeError> {
-        let output = self.output();
+        let Arguments {
+            output,
+            has_resources,
+        } = self.now();
         let next = output.of(Signal::Logs);
         if batch.is_empty() || next.is_empty() {
             return Ok(());
         }
         // A source repeats a refused batch until it is taken, so consumers that have taken it must not be
         // asked again.
-        next.hand_on(&loki_to_otlp(batch)).await
+        let convert = if has_resources {
+            loki_to_otlp_resources
+        } else {
+            loki_to_otlp
+        };
+        next.hand_on(&convert(batch)).await
     }
 
     async fn durable(&self) {
-        self.output().durable().await;
+        self.now().output.durable().await;
     }
 
     async fn flush(&self) {
-        self.output().flush().await;
+        self.now().output.flush().await;
     }
 }

@@ -41,7 +41,7 @@ pub struct Arguments {
 
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
-        body.unsupported(&["sampler"]);
+        body.unsupported(&["sampler"], "set sampling_fraction");
         let own = "the agent's requests have no headers about its own spans";
         alloy_config::ignore_with_warning(body, &[("send_traceparent", own)]);
         let fraction: f64 = body.optional("sampling_fraction", 0.1);

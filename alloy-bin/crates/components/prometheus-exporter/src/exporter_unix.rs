@@ -47,6 +47,7 @@ mod system_calls;
 mod systemd;
 mod tcpstat;
 mod textfile;
+mod xfs;
 mod zfs;
 
 /// The running component.

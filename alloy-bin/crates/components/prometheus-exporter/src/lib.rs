@@ -10,6 +10,7 @@ pub mod exporter_cadvisor;
 #[cfg(feature = "mysql")]
 pub mod exporter_mysql;
 pub mod exporter_self;
+pub mod exporter_static;
 #[cfg(feature = "unix")]
 pub mod exporter_unix;
 #[cfg(any(feature = "cadvisor", feature = "mysql", feature = "unix"))]

@@ -1,6 +1,5 @@
 //! `prometheus.enrich`: adds labels of discovered targets to the series that belong to them.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use async_trait::async_trait;
@@ -22,26 +21,9 @@ pub struct Arguments {
 
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
-        let mut matching: BTreeMap<String, String> =
-            body.optional("target_to_metric_match", BTreeMap::new());
-        // The older names, for one label.
-        let of_target = body.optional("target_match_label", String::new());
-        let of_metric = body.optional("metrics_match_label", String::new());
-        if matching.is_empty() && of_target.is_empty() {
-            body.error(
-                "target_to_metric_match must say which labels of targets and metrics are equal",
-            );
-        } else if matching.is_empty() {
-            let of_metric = if of_metric.is_empty() {
-                of_target.clone()
-            } else {
-                of_metric
-            };
-            matching.insert(of_target, of_metric);
-        }
         Arguments {
             forward_to: body.required("forward_to"),
-            enrichment: Enrichment::read(body, &matching),
+            enrichment: Enrichment::read(body, "metric"),
         }
     }
 }

@@ -96,15 +96,17 @@ fn length_prefix(field: u64, length: usize) -> Vec<u8> {
     prefix
 }
 
-/// Returns the labels in the form of the parameter `name`: `app{a=b,c=d}`.
+/// Returns the labels in the form of the parameter `name`: `app{a=b,c=d}`. That form has no escapes, so each character that
+/// would end a part becomes `_`.
 fn name_of(labels: &Labels) -> String {
+    let plain = |text: &str| text.replace([',', '{', '}'], "_");
     let others = labels.iter().filter(|(name, _)| *name != "__name__");
     let others: Vec<String> = others
-        .map(|(name, value)| format!("{name}={value}"))
+        .map(|(name, value)| format!("{}={}", plain(name).replace('=', "_"), plain(value)))
         .collect();
     format!(
         "{}{{{}}}",
-        labels.get("__name__").unwrap_or_default(),
+        plain(labels.get("__name__").unwrap_or_default()),
         others.join(",")
     )
 }
@@ -141,6 +143,12 @@ fn below(endpoint: &Uri, target: &[u8]) -> Option<Uri> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_value_cannot_add_a_label_to_the_name() {
+        let labels = Labels::new([("__name__", "app"), ("team", "a,b=c}"), ("zone", "x=y z")]);
+        assert_eq!(name_of(&labels), "app{team=a_b=c_,zone=x=y z}");
+    }
 
     fn unpacked(content: ProfileContent, url: &str) -> Request<Bytes> {
         let labels = Labels::new([

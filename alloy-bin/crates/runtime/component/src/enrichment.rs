@@ -23,7 +23,7 @@ impl Enrichment {
     /// Reads the targets and the names of the labels to add. `matching` has the names of the labels
     /// that must be equal: for each label of a target, the label of the data. All of them must be
     /// equal, and none may be missing. Of several such targets, the last one counts.
-    pub fn read(body: &mut Body<'_>, matching: &BTreeMap<String, String>) -> Self {
+    fn matching(body: &mut Body<'_>, matching: &BTreeMap<String, String>) -> Self {
         let targets: Vec<SharedTarget> = body.required("targets");
         let copied: Vec<String> = body.optional("labels_to_copy", Vec::new());
         let mut added = HashMap::new();
@@ -44,17 +44,22 @@ impl Enrichment {
         }
     }
 
-    /// Does the same as [`Enrichment::read`] for one label, which may have another name in the data: the argument
-    /// `of_data` has it.
-    pub fn by_one_label(body: &mut Body<'_>, of_data: &str) -> Self {
-        let target: String = body.required("target_match_label");
-        let data = body.optional(of_data, String::new());
-        let data = if data.is_empty() {
-            target.clone()
-        } else {
-            data
-        };
-        Enrichment::read(body, &BTreeMap::from([(target, data)]))
+    /// Reads the arguments of a component that enriches this kind of data, such as `log`. The names of the labels that must be
+    /// equal are in `target_to_KIND_match`, or one of them in `target_match_label` and `KINDs_match_label`.
+    pub fn read(body: &mut Body<'_>, kind: &str) -> Self {
+        let argument = format!("target_to_{kind}_match");
+        let mut matching: BTreeMap<String, String> = body.optional(&argument, BTreeMap::new());
+        let of_target = body.optional("target_match_label", String::new());
+        let of_data = body.optional(&format!("{kind}s_match_label"), String::new());
+        if matching.is_empty() && of_target.is_empty() {
+            body.error(format!(
+                "{argument} must say which labels of targets and {kind}s are equal"
+            ));
+        } else if matching.is_empty() {
+            let of_data = Some(of_data).filter(|name| !name.is_empty());
+            matching.insert(of_target.clone(), of_data.unwrap_or(of_target));
+        }
+        Enrichment::matching(body, &matching)
     }
 
     /// Returns the number of targets whose labels can be added.
@@ -188,7 +193,7 @@ mod tests {
         fn decode(body: &mut Body<'_>) -> Self {
             let matching = [("__meta_host", "host"), ("__meta_zone", "zone")];
             let matching = matching.map(|(target, data)| (target.to_owned(), data.to_owned()));
-            Only(Enrichment::read(body, &matching.into()))
+            Only(Enrichment::matching(body, &matching.into()))
         }
     }
 

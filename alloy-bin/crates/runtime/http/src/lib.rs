@@ -11,7 +11,8 @@
 //! | `aws/` | signatures for AWS, and the keys for them |
 //! | `cloud/` | tokens of Azure and Google Cloud |
 //! | `credentials.rs` | the `Authorization` header: fixed, from a file, or a token |
-//! | `oauth2.rs` | OAuth 2 tokens by client credentials, kept until they expire |
+//! | `oauth2.rs` | OAuth 2 tokens, kept until they expire |
+//! | `assertion.rs` | signed tokens, which a client shows instead of a secret |
 //! | `transport.rs` | the connection pools: plain or TLS, direct or through a proxy |
 //! | `round_robin.rs` | requests that go in turn to all addresses of a name |
 //! | `repeat.rs` | when a request is sent again because a kept connection was closed |
@@ -36,6 +37,7 @@
 //! sensitive header values.
 #![forbid(unsafe_code)]
 
+mod assertion;
 mod authorities;
 mod aws;
 mod client;

@@ -1,4 +1,5 @@
-//! OAuth 2 tokens by client credentials (RFC 6749, section 4.4) or from a cloud, kept until shortly before they expire.
+//! OAuth 2 tokens by client credentials (RFC 6749, section 4.4), by an assertion (RFC 7523) or from a cloud,
+//! kept until shortly before they expire.
 
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use percent_encoding::percent_decode_str;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
+use super::assertion::JWT_BEARER;
 use super::client::{USER_AGENT, escape, read};
 #[cfg(feature = "cloud")]
 use super::cloud::{Identity, Servers};
@@ -69,11 +71,12 @@ struct Token {
     expires: Option<Instant>,
 }
 
-/// The two ways to send the client's credentials (RFC 6749, section 2.3.1).
+/// The two ways to send the client's secret (RFC 6749, section 2.3.1), and the way without one.
 #[derive(Clone, Copy, PartialEq)]
 enum Style {
     Header,
     Body,
+    Assertion,
 }
 
 impl OAuth2 {
@@ -165,6 +168,12 @@ impl ClientCredentials {
             .current(|files| self.options.client_secret.read(files))
             .await;
         let secret = secret.map_err(|error| BadCredentials(format!("{error:#}")))?;
+        if let Some(assertion) = &self.options.assertion {
+            let signed = assertion
+                .sign(&self.options, &secret, jiff::Timestamp::now().as_second())
+                .map_err(|error| BadCredentials(format!("client_certificate_key {error}")))?;
+            return Ok((self.ask(&signed, Style::Assertion).await?, Style::Assertion));
+        }
         let first = style.unwrap_or(Style::Header);
         let (answer, pause) = with_asked_pause(std::pin::pin!(self.ask(&secret, first))).await;
         note_asked_pause(pause);
@@ -210,7 +219,10 @@ impl ClientCredentials {
             ..
         } = &self.options;
         let scope = scopes.join(" ");
-        let mut form = vec![("grant_type", "client_credentials")];
+        let mut form = match style {
+            Style::Assertion => vec![("grant_type", JWT_BEARER), ("assertion", secret)],
+            Style::Header | Style::Body => vec![("grant_type", "client_credentials")],
+        };
         form.extend((!scope.is_empty()).then_some(("scope", scope.as_str())));
         if style == Style::Body {
             form.extend([("client_id", client_id.as_str()), ("client_secret", secret)]);

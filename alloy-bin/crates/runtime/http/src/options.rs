@@ -7,13 +7,12 @@ use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, HeaderValue, Uri};
 
+use super::assertion::Assertion;
 use super::aws::AwsOptions;
 use super::client::parse_url;
 use super::credentials::sensitive;
 use super::tls;
 use alloy_config::{Body, ConversionError, Decode, FromValue, Secret, Value, check_url};
-
-const NO_CLIENT_SECRET: &str = "OAuth 2 needs a secret: add client_secret or client_secret_file";
 
 /// The options of an HTTP client, with Alloy's names and defaults.
 #[derive(Debug, Clone, PartialEq)]
@@ -49,7 +48,7 @@ pub enum Credentials {
         /// The token.
         text: Text,
     },
-    /// OAuth 2 tokens by client credentials.
+    /// OAuth 2 tokens.
     OAuth2(Box<OAuth2Options>),
 }
 
@@ -57,7 +56,9 @@ pub enum Credentials {
 #[derive(Debug, Clone, PartialEq)]
 pub struct OAuth2Options {
     pub(super) client_id: String,
+    /// The client's secret, or the private key that signs the assertion.
     pub(super) client_secret: Text,
+    pub(super) assertion: Option<Assertion>,
     pub(super) scopes: Vec<String>,
     pub(super) token_url: Uri,
     pub(super) endpoint_params: BTreeMap<String, Secret>,
@@ -300,10 +301,7 @@ impl HttpClientOptions {
 impl OAuth2Options {
     /// Reads the arguments of `otelcol.auth.oauth2`, where the parameters are lists.
     pub fn otel(body: &mut Body<'_>, tls: TlsOptions) -> Self {
-        let client_secret = text_or_file(body, "client_secret", "client_secret_file");
-        if client_secret.is_none() {
-            body.error(NO_CLIENT_SECRET);
-        }
+        let (client_secret, assertion) = oauth2_proof(body);
         let parameters: BTreeMap<String, Vec<Secret>> =
             body.optional("endpoint_params", BTreeMap::new());
         if parameters.values().any(|values| values.len() != 1) {
@@ -317,7 +315,8 @@ impl OAuth2Options {
         let token_url: String = body.required("token_url");
         OAuth2Options {
             client_id: body.required("client_id"),
-            client_secret: client_secret.unwrap_or_default(),
+            client_secret,
+            assertion,
             scopes: body.optional("scopes", Vec::new()),
             token_url: checked_url(body, "token_url", &token_url),
             endpoint_params: parameters.into_iter().filter_map(first).collect(),
@@ -421,20 +420,40 @@ impl Decode for Authorization {
 
 impl Decode for OAuth2Options {
     fn decode(body: &mut Body<'_>) -> Self {
-        let client_secret = text_or_file(body, "client_secret", "client_secret_file");
-        if client_secret.is_none() {
-            body.error(NO_CLIENT_SECRET);
-        }
+        let (client_secret, assertion) = oauth2_proof(body);
         let token_url: String = body.required("token_url");
         OAuth2Options {
             client_id: body.required("client_id"),
-            client_secret: client_secret.unwrap_or_default(),
+            client_secret,
+            assertion,
             scopes: body.optional("scopes", Vec::new()),
             token_url: checked_url(body, "token_url", &token_url),
             endpoint_params: body.optional("endpoint_params", BTreeMap::new()),
             connection: ConnectionOptions::read(body),
         }
     }
+}
+
+/// Reads the secret of an OAuth 2 client, or its key and the assertion that the key signs.
+fn oauth2_proof(body: &mut Body<'_>) -> (Text, Option<Assertion>) {
+    let secret = text_or_file(body, "client_secret", "client_secret_file");
+    let key = text_or_file(
+        body,
+        "client_certificate_key",
+        "client_certificate_key_file",
+    );
+    let assertion = Assertion::read(body);
+    let (text, missing) = match assertion {
+        None => (secret, "a secret: add client_secret or client_secret_file"),
+        Some(_) => (
+            key,
+            "a key for this grant_type: add client_certificate_key or client_certificate_key_file",
+        ),
+    };
+    if text.is_none() {
+        body.error(format!("OAuth 2 needs {missing}"));
+    }
+    (text.unwrap_or_default(), assertion)
 }
 
 impl ProxyOptions {

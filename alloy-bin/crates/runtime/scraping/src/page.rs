@@ -7,10 +7,12 @@
 //! | `known_lines.rs` | the samples of known series |
 //! | `new_series.rs` | the other series, each of them once |
 //! | `creations.rs` | the times at which new series were created |
+//! | `custom_buckets.rs` | classic histograms -> native ones with the same buckets |
 //! | `exemplars.rs` | each exemplar once |
 //! | `metadata.rs` | type, help and unit, which similar targets share |
 
 mod creations;
+mod custom_buckets;
 mod exemplars;
 mod known_lines;
 mod line;
@@ -21,6 +23,7 @@ mod reader;
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use self::custom_buckets::Converter;
 pub(crate) use self::exemplars::Exemplars;
 use self::known_lines::Position;
 pub(crate) use self::known_lines::{FoundSamples, State};
@@ -29,7 +32,7 @@ pub(crate) use self::new_series::NewSeries;
 use self::reader::Reader;
 use super::body::Body;
 use super::group::Group;
-use super::policy::{Policy, TimestampPolicy};
+use super::policy::{CustomBuckets, Policy, TimestampPolicy};
 use super::series_rules::SeriesRules;
 use super::shape::Shapes;
 use super::target_labels::TargetLabels;
@@ -158,7 +161,14 @@ impl Reading<'_> {
         // There are at most two passes: the second one reads all lines of a repeated series as new ones.
         loop {
             let mut reader = Reader::new(self, groups, &excluded, exemplars);
-            let parsed = self.parse(page, &mut reader);
+            let parsed = match self.policy.custom_buckets {
+                CustomBuckets::Never => self.parse(page, &mut reader),
+                mode => {
+                    let mut converter = Converter::new(mode, &mut reader);
+                    self.parse(page, &mut converter)
+                        .map(|()| converter.end_family())
+                }
+            };
             // A page that is too large or damaged has no samples.
             let has_samples = parsed
                 .as_ref()

@@ -44,6 +44,17 @@ pub enum MetadataAudience {
     All,
 }
 
+/// Decides whether classic histograms become native ones with custom buckets (`convert_classic_histograms_to_nhcb`).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CustomBuckets {
+    /// They do not.
+    Never,
+    /// The native histogram replaces the classic series.
+    Instead,
+    /// The classic series stay, too (`scrape_classic_histograms`).
+    Beside,
+}
+
 /// The rules for accepting pages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Policy {
@@ -59,6 +70,8 @@ pub struct Policy {
     /// The form in which histograms are read (`scrape_native_histograms`,
     /// `scrape_classic_histograms`).
     pub histograms: Histograms,
+    /// The conversion of classic histograms.
+    pub custom_buckets: CustomBuckets,
     /// The receivers that get the type, help text and unit of metric families.
     pub audience: MetadataAudience,
     /// True if that metadata is read. Each scrape decides this from the audience, the receivers and the sums.
@@ -88,6 +101,7 @@ impl Default for Policy {
             names: NamePolicy::Legacy,
             tracks_timestamps: false,
             histograms: Histograms::Classic,
+            custom_buckets: CustomBuckets::Never,
             audience: MetadataAudience::Otlp,
             metadata: false,
             creations: false,

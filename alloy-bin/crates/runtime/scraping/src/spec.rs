@@ -87,6 +87,11 @@ impl Spec {
         }
         // An empty label counts as missing.
         let own = |name: &str| target.get(name).filter(|value| !value.is_empty());
+        if own("__unix_socket__").is_some() {
+            let reason =
+                "has the label __unix_socket__, but only addresses of the network can be scraped";
+            return Err(SpecError::new(target, reason.to_owned()));
+        }
         let scheme = own("__scheme__").unwrap_or(scheme);
         let path = own("__metrics_path__").unwrap_or(path);
         let slash = if path.starts_with('/') { "" } else { "/" };

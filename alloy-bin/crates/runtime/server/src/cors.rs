@@ -19,24 +19,12 @@ pub struct Cors {
 
 impl Decode for Cors {
     fn decode(body: &mut Body<'_>) -> Self {
-        let cors = Cors {
+        Cors {
             origins: body.optional("allowed_origins", Vec::new()),
-            headers: body.optional("allowed_headers", vec!["X-Requested-With".to_owned()]),
-            exposed: body.optional("exposed_headers", Vec::new()),
+            headers: Cors::header_names(body, "allowed_headers", &["X-Requested-With"]),
+            exposed: Cors::header_names(body, "exposed_headers", &[]),
             max_age: body.optional("max_age", MaxAge::default()).0,
-        };
-        for (name, values) in [
-            ("allowed_headers", &cors.headers),
-            ("exposed_headers", &cors.exposed),
-        ] {
-            if let Some(value) = values
-                .iter()
-                .find(|value| value.parse::<HeaderName>().is_err() && *value != "*")
-            {
-                body.error_at(name, format!("{value:?} is not a header's name"));
-            }
         }
-        cors
     }
 }
 
@@ -62,14 +50,23 @@ impl FromValue for MaxAge {
 impl Cors {
     /// Allows these origins. Besides `Content-Type` and `Content-Encoding`, their requests may have
     /// the headers `headers`, and they may read the headers `exposed` of answers.
-    pub fn new(origins: Vec<String>, headers: &[&str], exposed: &[&str]) -> Self {
-        let owned = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
+    pub fn new(origins: Vec<String>, headers: Vec<String>, exposed: &[&str]) -> Self {
         Cors {
             origins,
-            headers: owned(headers),
+            headers,
             exposed: owned(exposed),
             max_age: Duration::ZERO,
         }
+    }
+
+    /// Reads an attribute with names of headers, in which `*` stands for all.
+    pub fn header_names(body: &mut Body<'_>, attribute: &str, default: &[&str]) -> Vec<String> {
+        let names = body.optional(attribute, owned(default));
+        let is_wrong = |name: &&String| name.parse::<HeaderName>().is_err() && *name != "*";
+        if let Some(name) = names.iter().find(is_wrong) {
+            body.error_at(attribute, format!("{name:?} is not a header's name"));
+        }
+        names
     }
 
     /// Returns the CORS headers for the answer to a request. If the origin is not allowed, the
@@ -116,6 +113,10 @@ impl Cors {
         }
         headers
     }
+}
+
+fn owned(names: &[&str]) -> Vec<String> {
+    names.iter().map(|name| (*name).to_owned()).collect()
 }
 
 /// Returns true if the origin matches `allowed`, in which `*` stands for any text.

@@ -7,6 +7,7 @@
 //! | `sockets.rs` | opens the sockets of all listeners, for IPv4 and IPv6 |
 //! | `opening.rs` | the ports for which readiness waits |
 //! | `port.rs` | the ports of components that receive data |
+//! | `stream_port.rs`, `forwarder.rs` | TCP ports for messages that get no answer, and their delivery |
 //! | `datagrams.rs` | the kernel's buffer of a UDP port |
 //! | `receiver.rs` | the shell of components to which senders push data |
 //! | `body.rs` | reads and decompresses the bodies of requests, within limits |
@@ -39,6 +40,7 @@ mod components;
 mod cors;
 pub mod datagrams;
 mod events;
+mod forwarder;
 mod front;
 mod intake;
 #[doc(hidden)]
@@ -59,6 +61,7 @@ mod routes;
 mod series;
 mod settings;
 pub mod sockets;
+mod stream_port;
 mod support;
 mod tail;
 #[cfg(feature = "ui")]
@@ -89,6 +92,12 @@ pub use tls::Tls;
 pub use tls_faults::report_handshake;
 #[cfg(feature = "ui")]
 pub use ui::LagHistory;
+
+/// TCP ports for messages that get no answer.
+pub mod streams {
+    pub use crate::forwarder::Forwarder;
+    pub use crate::stream_port::{Messages, Rest, StreamPort};
+}
 
 #[cfg(test)]
 mod tests;

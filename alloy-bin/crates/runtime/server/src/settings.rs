@@ -81,7 +81,10 @@ impl Decode for HttpBlock {
 
 impl Decode for TlsBlock {
     fn decode(body: &mut Body<'_>) -> Self {
-        body.unsupported(&["windows_certificate_filter"]);
+        body.unsupported(
+            &["windows_certificate_filter"],
+            "give the certificate in cert_file and key_file",
+        );
         TlsBlock::read(body, ClientAuth::None)
     }
 }
@@ -93,7 +96,7 @@ impl TlsBlock {
         let block = TlsBlock {
             certificate,
             key,
-            client_ca: pem(body, "client_ca"),
+            client_ca: client_ca(body),
             client_auth: body.optional("client_auth_type", client_auth),
             min_version: body.optional("min_version", Version::Tls12),
             max_version: body.optional("max_version", Version::Tls13),
@@ -135,13 +138,15 @@ impl TlsBlock {
 impl TlsBlock {
     /// Reads the `tls` block of a port for OTLP. If a client CA is set, every client needs a certificate.
     pub fn read_otel(body: &mut Body<'_>) -> Self {
-        body.unsupported(&[
-            "include_insecure_cipher_suites",
-            "include_system_ca_certs_pool",
-            "tpm",
-        ]);
-        // These attributes are for clients. A port verifies its clients with `client_ca_file`.
-        body.unsupported(&["ca_file", "ca_pem"]);
+        body.unsupported(
+            &["include_insecure_cipher_suites"],
+            "only safe suites are offered; remove it",
+        );
+        body.unsupported(&["tpm"], "give the key in key_file or key_pem");
+        body.unsupported(
+            &["ca_file", "ca_pem", "include_system_ca_certs_pool"],
+            "it is for clients; a port verifies its clients with client_ca_file",
+        );
         // The value is ignored: changed files are always detected within seconds.
         let _: std::time::Duration = body.optional("reload_interval", std::time::Duration::ZERO);
         let is_mutual = body.has("client_ca_file") || body.has("client_ca_pem");
@@ -210,6 +215,24 @@ fn pem(body: &mut Body<'_>, name: &str) -> Option<Pem> {
     } else {
         (!file.is_empty()).then_some(Pem::File(file))
     }
+}
+
+/// Reads the authorities of clients. Alloy's push receivers call the text `client_ca`.
+fn client_ca(body: &mut Body<'_>) -> Option<Pem> {
+    let (found, text) = (
+        pem(body, "client_ca"),
+        body.optional("client_ca", Secret::default()),
+    );
+    if text.is_empty() {
+        return found;
+    }
+    if found.is_some() {
+        body.error_at(
+            "client_ca",
+            "only one of client_ca, client_ca_pem and client_ca_file may be set",
+        );
+    }
+    Some(Pem::Text(text))
 }
 
 fn required_pem(body: &mut Body<'_>, name: &str) -> Pem {

@@ -409,7 +409,7 @@ fn what_is_wrong_with_the_block_is_said_at_once() {
             "1:1: a client CA needs a client_auth_type such as \"RequireAndVerifyClientCert\"",
             "6:15: max_version: is older than min_version",
             "7:22: curve_preferences: expected one of \"CurveP256\", \"CurveP384\", \"CurveP521\", \"X25519\", \"X25519MLKEM768\", got \"x\"",
-            "8:1: block \"windows_certificate_filter\" is known to Alloy but not supported here",
+            "8:1: block \"windows_certificate_filter\" is known to Alloy but not supported here: give the certificate in cert_file and key_file",
         ],
     );
     check(

@@ -33,6 +33,7 @@
 //! | `recovery.rs` | loads both as the previous process left them |
 //! | `predecessors.rs`, `components.rs` | the positions of removed components, and the components that exist |
 //! | `legacy.rs` | the positions of other programs |
+//! | `for_alloy.rs` | the positions in Grafana Alloy's format, for the way back |
 //! | `metrics.rs` | counters that the component exports |
 //!
 //! A block of the file is read into one buffer; its lines are slices of that buffer, and one block is one batch:
@@ -54,6 +55,8 @@ mod cri_parts;
 mod disk;
 pub mod followed_files;
 mod follower;
+#[doc(hidden)]
+pub mod for_alloy;
 mod given_up;
 mod identity;
 mod journal;

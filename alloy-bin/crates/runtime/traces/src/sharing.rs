@@ -35,6 +35,8 @@ const TICK: Duration = Duration::from_millis(200);
 /// The time after a change in which spans may still arrive for traces that have moved. All members see the change
 /// within it.
 const MOVING_TIME: Duration = Duration::from_secs(10);
+/// The interval at which they are looked for at other times. Each look goes through all that the owner keeps.
+const STRAY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The first byte of a request: its content.
 const SPANS: u8 = 0;
@@ -47,6 +49,11 @@ pub trait Owner: Consumer<OtlpBatch> {
     /// member that owns a trace, or `None` if it is this one.
     fn take_moving(&self, _owner: &dyn Fn(TraceId) -> Option<usize>) -> Vec<Moving> {
         Vec::new()
+    }
+
+    /// Returns true if [`Owner::take_moving`] may have something, although the owners have not changed.
+    fn has_strays(&self) -> bool {
+        false
     }
 
     /// Takes the content of a message that [`Owner::take_moving`] has returned in another member.
@@ -141,6 +148,7 @@ impl Shared {
         let mut route = self.route();
         // The start is a change, too: the log may have traces of other members.
         let mut until = Instant::now() + MOVING_TIME;
+        let mut offered = Instant::now();
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
@@ -153,7 +161,9 @@ impl Shared {
                 until = Instant::now() + MOVING_TIME;
                 self.report_failures(before, &route);
             }
-            if Instant::now() < until {
+            let now = Instant::now();
+            if now < until || now >= offered + STRAY_INTERVAL && self.here.owner.has_strays() {
+                offered = now;
                 self.offer_moving(&route).await;
             }
         }

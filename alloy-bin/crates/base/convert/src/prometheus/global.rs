@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{Files, sharing, with_role};
 use crate::documents::Role;
-use crate::field::Kind::{Boolean, Ignored, List, Needless, Number, Refused, Size, Text};
+use crate::field::Kind::{Boolean, Ignored, List, Needless, Number, Size, Text};
 use crate::field::{Field, renamed, same};
 use crate::internal::Format;
 use crate::output::{Block, Expression};
@@ -31,10 +31,7 @@ pub(super) const INHERITED: &[Field] = &[
         Boolean,
     ),
     renamed("extra_scrape_metrics", "extra_metrics", Boolean),
-    same(
-        "convert_classic_histograms_to_nhcb",
-        Refused("remove it to store classic histograms"),
-    ),
+    same("convert_classic_histograms_to_nhcb", Boolean),
     same(
         "scrape_failure_log_file",
         Ignored("the agent's log has the errors"),

@@ -124,6 +124,7 @@ fn targets(
     pace: Pace,
     output: &mut Output,
 ) -> Expression {
+    refuse_labels_of_settings(job.whole());
     let groups = Group::take_all(job);
     let fixed: Vec<Expression> = groups.iter().flat_map(Group::targets).collect();
     if job.whole().context.options.clustering != Clustering::Off {
@@ -176,6 +177,34 @@ fn targets(
     let targets = relabel.export("output");
     output.push(relabel);
     targets
+}
+
+/// Refuses the labels by which Prometheus gives single targets settings that the agent has only for whole components.
+fn refuse_labels_of_settings(value: Value<'_>) {
+    const HISTOGRAMS: &str = "put these targets into a job of their own, which has the setting";
+    const LABELS: [(&str, &str); 4] = [
+        ("__unix_socket__", "let the program listen on a port"),
+        ("__scrape_native_histograms__", HISTOGRAMS),
+        ("__always_scrape_classic_histograms__", HISTOGRAMS),
+        ("__convert_classic_histograms_to_nhcb__", HISTOGRAMS),
+    ];
+    let mut job = value.section().lenient();
+    let rules = job.items("relabel_configs").into_iter();
+    let set = rules.filter_map(|rule| rule.section().take("target_label"));
+    let set = set.map(|label| (label, label.text().unwrap_or_default()));
+    let groups = job.items("static_configs").into_iter();
+    let fixed = groups.filter_map(|group| group.section().take("labels"));
+    let fixed = fixed
+        .flat_map(Value::entries)
+        .map(|label| (label, label.key()));
+    for (place, label) in set.chain(fixed) {
+        if let Some((_, hint)) = LABELS.iter().find(|(name, _)| *name == label) {
+            place.refuse(
+                &format!("the label {label} has no effect in this agent"),
+                hint,
+            );
+        }
+    }
 }
 
 /// Returns the labels that Prometheus makes of the settings of a job.

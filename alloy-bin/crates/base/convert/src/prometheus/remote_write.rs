@@ -53,6 +53,8 @@ const SIGV4: &[Field] = &[
     same("secret_key", Text),
     same("profile", Text),
     same("role_arn", Text),
+    same("session_name", Text),
+    same("tags", Map(&Text)),
     same("external_id", Text),
     same("service_name", Text),
     same("use_fips_sts_endpoint", Boolean),

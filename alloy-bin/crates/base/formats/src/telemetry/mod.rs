@@ -12,6 +12,7 @@
 //! | `metadata.rs` | type, help and unit of a family of metrics |
 //! | `logs.rs` | a batch of log lines, grouped by stream |
 //! | `profiles.rs` | a batch of profiles |
+//! | `request_headers.rs` | the headers of the request that has brought a message |
 //! | `otlp.rs` | an OTLP message as it was received |
 //! | `work.rs` | spans of the agent's own work, for traces |
 //! | `metrics.rs` | the agent's own metrics, collected on request |
@@ -31,6 +32,7 @@ mod native_histogram;
 mod otlp;
 mod partition;
 mod profiles;
+mod request_headers;
 mod samples;
 mod work;
 
@@ -52,6 +54,7 @@ pub use otlp::{Dropped, OtlpBatch, Signal};
 #[doc(hidden)]
 pub use partition::Partition;
 pub use profiles::{Profile, ProfileBatch, ProfileContent};
+pub use request_headers::RequestHeaders;
 #[doc(hidden)]
 pub use samples::AHEAD_MS_MAX;
 pub use samples::{Exemplar, Extras, STALE_NAN, Sample, SampleBatch};

@@ -85,6 +85,61 @@ pub enum ResetHint {
 }
 
 impl NativeHistogram {
+    /// Converts a classic histogram. `buckets` has the finite bounds in rising order, each with the number of
+    /// observations up to it. Returns `None` if the bounds do not rise, or if these numbers fall or exceed `count`.
+    pub fn of_classic(
+        buckets: impl IntoIterator<Item = (f64, f64)>,
+        count: f64,
+        sum: f64,
+    ) -> Option<Self> {
+        let (custom_values, mut counts): (Vec<f64>, Vec<f64>) = buckets.into_iter().unzip();
+        counts.push(count);
+        let mut below = 0.0;
+        for bucket in &mut counts {
+            *bucket -= std::mem::replace(&mut below, *bucket);
+        }
+        let is_sound = counts.iter().all(|count| *count >= 0.0)
+            && custom_values.is_sorted_by(|lower, upper| lower < upper);
+        if !is_sound || !count.is_finite() {
+            return None;
+        }
+        let positive_spans = vec![Span {
+            offset: 0,
+            length: counts.len() as u32,
+        }];
+        // Floats are exact up to 2^53.
+        let is_whole = count < 2_f64.powi(53) && counts.iter().all(|count| count.fract() == 0.0);
+        let counts = if is_whole {
+            let mut before = 0;
+            let differences = counts
+                .iter()
+                .map(|count| *count as i64 - std::mem::replace(&mut before, *count as i64));
+            HistogramCounts::Integer {
+                count: count as u64,
+                zero_count: 0,
+                positive: differences.collect(),
+                negative: Vec::new(),
+            }
+        } else {
+            HistogramCounts::Float {
+                count,
+                zero_count: 0.0,
+                positive: counts,
+                negative: Vec::new(),
+            }
+        };
+        Some(NativeHistogram {
+            schema: CUSTOM_BUCKETS_SCHEMA,
+            sum,
+            zero_threshold: 0.0,
+            positive_spans,
+            negative_spans: Vec::new(),
+            counts,
+            reset_hint: ResetHint::Unknown,
+            custom_values,
+        })
+    }
+
     /// Returns the finest schema in which the upper bound of a bucket is at least `factor` times
     /// its lower bound. Prometheus selects it in the same way.
     pub fn schema_of(factor: f64) -> i32 {

@@ -48,6 +48,8 @@ pub struct OtlpBatch {
     pub client: Option<IpAddr>,
     /// The [shared lane](super::shared_lane) of the samples that the message was made of, if they have one owner in a cluster.
     pub shared_lane: Option<u64>,
+    /// The headers of the client's request, if its receiver has `include_metadata`.
+    pub headers: Option<super::RequestHeaders>,
 }
 
 impl OtlpBatch {
@@ -60,6 +62,7 @@ impl OtlpBatch {
             dropped: Arc::default(),
             client: None,
             shared_lane: None,
+            headers: None,
         }
     }
 }

@@ -11,6 +11,8 @@ use std::collections::HashMap;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+use alloy_formats::telemetry::NativeHistogram;
+
 use super::exponential::Exponential;
 use super::milliseconds;
 
@@ -63,6 +65,19 @@ pub(super) struct Explicit {
     pub(super) sum: Option<f64>,
     pub(super) counts: Vec<u64>,
     pub(super) bounds: Vec<f64>,
+}
+
+impl Explicit {
+    /// Returns the native histogram with the same buckets.
+    pub(super) fn native(&self) -> Option<NativeHistogram> {
+        let bounds = self.bounds.iter().filter(|bound| **bound < f64::INFINITY);
+        let mut below = 0_u64;
+        let buckets = bounds.zip(&self.counts).map(|(bound, count)| {
+            below = below.saturating_add(*count);
+            (*bound, below as f64)
+        });
+        NativeHistogram::of_classic(buckets, self.count as f64, self.sum.unwrap_or_default())
+    }
 }
 
 impl Total {
@@ -125,6 +140,9 @@ struct Stream {
     total: Total,
     /// True if the series has [`WriterLabel::of_run`].
     is_of_run: bool,
+    /// The start of the total and its extreme observations. Only [`Additions::widen`] sets them.
+    start_ns: u64,
+    range: Option<(f64, f64)>,
 }
 
 impl Stream {
@@ -152,6 +170,7 @@ pub struct Deltas {
     cells: usize,
     /// The limit, if it is not [`CELLS_MAX`].
     cells_max: Option<usize>,
+    streams_max: Option<usize>,
     /// Another member may have written the points that were added before this time, too.
     copied_until: Option<Instant>,
     label: Option<WriterLabel>,
@@ -162,6 +181,7 @@ pub struct Deltas {
 pub struct Additions {
     streams: HashMap<u64, Option<Stream>>,
     cells: usize,
+    new_streams: usize,
 }
 
 impl Deltas {
@@ -238,8 +258,15 @@ impl Deltas {
             {
                 return Err("there is no memory for more streams of deltas");
             }
+            None if self
+                .streams_max
+                .is_some_and(|most| self.streams.len() + additions.new_streams >= most) =>
+            {
+                return Err("there are more streams of deltas than max_streams allows");
+            }
             None => (delta, true),
         };
+        let is_new = before.is_none();
         // Without the label, the series may have newer samples of other writers.
         let label = self.label.as_ref().filter(|_| interval_ns.start > 0);
         let zero_ns = needs_zero.then(|| {
@@ -253,13 +280,16 @@ impl Deltas {
         let more_cells = total
             .cells()
             .saturating_sub(before.map_or(0, |before| before.total.cells()));
-        additions.cells += more_cells;
         let stream = Stream {
             last_ns: time_ns,
             seen: now,
             total: total.clone(),
             is_of_run,
+            start_ns: before.map_or(0, |before| before.start_ns),
+            range: before.and_then(|before| before.range),
         };
+        additions.cells += more_cells;
+        additions.new_streams += usize::from(is_new);
         additions.streams.insert(key, Some(stream));
         Ok((total, zero_ns))
     }
@@ -310,6 +340,11 @@ impl Deltas {
         self.cells_max = Some(CELLS_MAX.min(bytes / CELL_BYTES));
     }
 
+    /// Sets the number of streams above which new ones are refused.
+    pub fn set_streams_max(&mut self, streams: Option<usize>) {
+        self.streams_max = streams;
+    }
+
     /// Returns the number of streams.
     pub fn len(&self) -> usize {
         self.streams.len()
@@ -322,6 +357,27 @@ impl Deltas {
 }
 
 impl Additions {
+    /// Notes the extreme observations of the delta that was just added, and its start if the total begins with it. Returns those of the total.
+    pub(super) fn widen(
+        &mut self,
+        key: u64,
+        start_ns: Option<u64>,
+        range: Option<(f64, f64)>,
+    ) -> (u64, Option<(f64, f64)>) {
+        let Some(Some(stream)) = self.streams.get_mut(&key) else {
+            unreachable!("the delta is added");
+        };
+        if let Some(start_ns) = start_ns {
+            (stream.start_ns, stream.range) = (start_ns, None);
+        }
+        let wider = stream
+            .range
+            .zip(range)
+            .map(|(one, other)| (one.0.min(other.0), one.1.max(other.1)));
+        stream.range = wider.or(range).or(stream.range);
+        (stream.start_ns, stream.range)
+    }
+
     /// Returns true if there are no additions.
     pub fn is_empty(&self) -> bool {
         self.streams.is_empty()

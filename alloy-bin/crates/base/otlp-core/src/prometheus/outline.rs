@@ -26,8 +26,11 @@ pub struct ResourcePoints {
 
 impl Resource<'_> {
     /// Reads the points without their labels. `None`: the samples depend on more than the message (deltas), have more
-    /// than a value (exemplars, exponential histograms), or are not usual in another way.
+    /// than a value (exemplars, native histograms), or are not usual in another way.
     pub fn points(&self, options: PrometheusOptions) -> Option<ResourcePoints> {
+        if options.custom_buckets {
+            return None;
+        }
         let mut reader = Reader::new(self.metrics, options);
         let mut latest_ms = 0;
         for scope_metrics in all(self.metrics, resource_items::SCOPES) {
@@ -73,6 +76,7 @@ impl<'m> Reader<'m> {
             suffixes,
             resource_labels,
             keep_identifying,
+            custom_buckets: _,
         } = options;
         let options = [
             target_info,
@@ -324,6 +328,7 @@ mod tests {
         suffixes: true,
         resource_labels: false,
         keep_identifying: false,
+        custom_buckets: false,
     };
 
     /// The labels of the samples, and their times and values.

@@ -100,35 +100,12 @@ impl<'b> Resource<'b> {
     }
 
     /// Returns the labels that all series of a scope share.
-    pub(super) fn base(
-        &self,
-        options: PrometheusOptions,
-        scope: &'b [u8],
-        schema_url: &'b [u8],
-    ) -> Base<'b> {
+    pub(super) fn base(&self, options: PrometheusOptions, scope: &'b [u8]) -> Base<'b> {
         let mut base = if options.scope_labels {
             self.scope_identity(scope)
         } else {
             self.identity.clone()
         };
-        if options.scope_labels {
-            base.push((
-                "otel_scope_schema_url".into(),
-                IDENTITY,
-                text(schema_url).into(),
-            ));
-            // These labels are reserved for the scope's own name, version and schema URL.
-            let taken = ["name", "version", "schema_url"];
-            let others =
-                attributes(scope, scope::ATTRIBUTES).filter(|(key, _)| !taken.contains(key));
-            base.extend(others.map(|(key, value)| {
-                (
-                    label_name(&format!("otel_scope_{key}")).into_owned().into(),
-                    IDENTITY,
-                    value.text(),
-                )
-            }));
-        }
         if options.resource_labels {
             let promoted = attributes(self.attributes, resource::ATTRIBUTES);
             base.extend(promoted.map(|(key, value)| (label_name(key), RESOURCE, value.text())));

@@ -22,6 +22,7 @@ const OPTIONS: PrometheusOptions = PrometheusOptions {
     suffixes: true,
     resource_labels: false,
     keep_identifying: false,
+    custom_buckets: false,
 };
 
 /// Returns a message with one resource that has these metrics.
@@ -555,6 +556,7 @@ fn of_sample(sample: alloy_formats::telemetry::Sample<'_>) -> Value {
 /// - A point without time or value is refused, and so is a histogram whose counts do not match its bounds.
 /// - `zero_threshold` is used, and gauges have no exemplars.
 /// - `target_info` is written once for each message.
+/// - As in Alloy, only the name and the version of a scope become labels.
 /// - An attribute has precedence over `job` and `instance`, and a resource's attribute over a point's.
 #[test]
 fn the_same_is_made_of_a_message_as_by_prometheus() {
@@ -574,6 +576,7 @@ fn the_same_is_made_of_a_message_as_by_prometheus() {
             suffixes: option(2),
             resource_labels: option(3),
             keep_identifying: option(4),
+            custom_buckets: false,
         };
         let body = STANDARD
             .decode(case["message"].as_str().expect("base64"))
@@ -605,7 +608,18 @@ fn the_same_is_made_of_a_message_as_by_prometheus() {
             all.sort();
             all
         };
-        let expected = text(case["samples"].as_array().expect("a list"));
+        let mut expected = case["samples"].as_array().expect("a list").clone();
+        for sample in &mut expected {
+            let is_kept = |name: &str| {
+                matches!(
+                    name.strip_prefix("otel_scope_"),
+                    None | Some("name" | "version")
+                )
+            };
+            let labels = sample["labels"].as_object_mut().expect("labels");
+            labels.retain(|name, _| is_kept(name));
+        }
+        let expected = text(&expected);
         samples += expected.len();
         pretty(index, &text(&got), &expected);
         assert_eq!(Value::Object(families), case["families"], "case {index}");

@@ -1,6 +1,6 @@
 //! Reads Zipkin's lists of spans, version 2: <https://github.com/openzipkin/zipkin-api>.
 
-use core::net::{Ipv4Addr, Ipv6Addr};
+use core::net::IpAddr;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -42,6 +42,7 @@ pub(super) struct Span {
     pub(super) local_endpoint: Option<Endpoint>,
     pub(super) remote_endpoint: Option<Endpoint>,
     pub(super) annotations: Option<Vec<Annotation>>,
+    #[serde(default, deserialize_with = "tags")]
     pub(super) tags: Option<BTreeMap<String, String>>,
 }
 
@@ -50,16 +51,45 @@ pub(super) struct Span {
 #[serde(rename_all = "camelCase")]
 pub(super) struct Endpoint {
     pub(super) service_name: Option<String>,
-    pub(super) ipv4: Option<Ipv4Addr>,
-    pub(super) ipv6: Option<Ipv6Addr>,
+    #[serde(default, deserialize_with = "address")]
+    pub(super) ipv4: Option<IpAddr>,
+    #[serde(default, deserialize_with = "address")]
+    pub(super) ipv6: Option<IpAddr>,
     pub(super) port: Option<u16>,
 }
 
 /// Something that happened during a span.
 #[derive(Debug, Default, Deserialize)]
 pub(super) struct Annotation {
+    #[serde(default, deserialize_with = "or_default")]
     pub(super) timestamp: u64,
+    #[serde(default, deserialize_with = "or_default")]
     pub(super) value: String,
+}
+
+/// Reads a value for which `null` stands for the empty one, as in Go.
+fn or_default<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(
+    deserializer: D,
+) -> Result<T, D::Error> {
+    Ok(Option::deserialize(deserializer)?.unwrap_or_default())
+}
+
+fn tags<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<BTreeMap<String, String>>, D::Error> {
+    let tags: BTreeMap<String, Option<String>> = or_default(deserializer)?;
+    let tags = tags
+        .into_iter()
+        .map(|(name, value)| (name, value.unwrap_or_default()));
+    Ok(Some(tags.collect()))
+}
+
+/// Reads an address of either version, because clients mix the two fields up. An empty text is no address.
+fn address<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<IpAddr>, D::Error> {
+    let text: String = or_default(deserializer)?;
+    let address = (!text.is_empty()).then(|| text.parse::<IpAddr>());
+    let address = address.transpose().map_err(D::Error::custom)?;
+    Ok(address.map(|address| address.to_canonical()))
 }
 
 fn hexadecimal<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u128, D::Error> {
@@ -194,10 +224,10 @@ fn endpoint_of(message: &[u8]) -> Result<Endpoint, ZipkinError> {
                 endpoint.service_name = Some(lossy(name))
             }
             (endpoint::IPV4, Field::Bytes(address)) => {
-                endpoint.ipv4 = <[u8; 4]>::try_from(address).ok().map(Ipv4Addr::from)
+                endpoint.ipv4 = <[u8; 4]>::try_from(address).ok().map(IpAddr::from)
             }
             (endpoint::IPV6, Field::Bytes(address)) => {
-                endpoint.ipv6 = <[u8; 16]>::try_from(address).ok().map(Ipv6Addr::from)
+                endpoint.ipv6 = <[u8; 16]>::try_from(address).ok().map(IpAddr::from)
             }
             (endpoint::PORT, Field::Varint(port)) => endpoint.port = u16::try_from(port).ok(),
             _ => {}

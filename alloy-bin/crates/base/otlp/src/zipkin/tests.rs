@@ -167,3 +167,24 @@ fn many_short_spans_do_not_become_a_large_message() {
     check(200_000, true);
     check(20_000, false);
 }
+
+#[test]
+fn details_that_the_collector_takes_refuse_no_request() {
+    for detail in [
+        &br#""tags":{"title":"sale \ud83c"}"#[..],
+        b"\"tags\":{\"city\":\"Orl\xe9ans\"}",
+        br#""tags":{"user":null}"#,
+        br#""remoteEndpoint":{"ipv4":"","ipv6":null}"#,
+        br#""remoteEndpoint":{"ipv4":"::ffff:192.0.2.1"}"#,
+        br#""annotations":[{"value":null}]"#,
+    ] {
+        let text = [br#"[{"traceId":"1","id":"2","#, detail, b"}]"].concat();
+        let batch = super::zipkin_json_to_otlp(&text, false, 1 << 20);
+        assert_eq!(
+            batch.ok().map(|batch| batch.items),
+            Some(1),
+            "{}",
+            detail.escape_ascii()
+        );
+    }
+}

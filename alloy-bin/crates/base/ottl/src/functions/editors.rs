@@ -108,9 +108,9 @@ pub(super) const ALL: &[Function] = &[
 ];
 
 fn set<'b>(call: &'b Call, scene: &mut Scene<'_, 'b>) -> Result<'b> {
-    // As in Alloy, no value changes nothing: `set(attributes["a"], attributes["b"])` needs no `where`.
+    // A value that is missing changes nothing, so `set(body, attributes["a"])` cannot erase a body. Only a written `nil` does.
     let value = call.any(1, scene)?;
-    if !matches!(value, Value::Nil) {
+    if !matches!(value, Value::Nil) || call.is_constant(1) {
         call.target().set(scene, value)?;
     }
     Ok(Value::Nil)

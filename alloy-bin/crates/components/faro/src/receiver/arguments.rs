@@ -9,8 +9,16 @@ use alloy_component::{LogsReceiver, OtelConsumer};
 use alloy_config::{
     Body, ByteSize, ConversionError, Decode, FromValue, Secret, Value, always, ignore_with_warning,
 };
-use alloy_server::{Limits, Listen};
+use alloy_server::{Cors, Limits, Listen};
 
+/// The headers that the SDK sends, or that Alloy allows.
+const HEADERS: [&str; 5] = [
+    "Traceparent",
+    "X-API-Key",
+    "X-Faro-Session-Id",
+    "X-Scope-OrgID",
+    "Idempotency-Key",
+];
 /// The arguments of the block.
 pub struct Arguments {
     pub(super) labels: BTreeMap<String, String>,
@@ -25,6 +33,8 @@ pub struct Arguments {
 pub(super) struct Server {
     pub(super) listen: Listen,
     pub(super) origins: Vec<String>,
+    /// The headers that pages of these origins may send.
+    pub(super) headers: Vec<String>,
     pub(super) api_key: Secret,
     pub(super) bytes_max: usize,
     pub(super) rate: Option<Rate>,
@@ -85,6 +95,7 @@ impl Decode for Server {
         Server {
             listen: Listen::new(host, port, limits),
             origins: body.optional("cors_allowed_origins", Vec::new()),
+            headers: Cors::header_names(body, "cors_allowed_headers", &HEADERS),
             api_key: body.optional("api_key", Secret::default()),
             bytes_max: bytes_max as usize,
             rate: body.block_or_empty("rate_limiting", RateBlock::decode).0,

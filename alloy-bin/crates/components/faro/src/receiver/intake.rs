@@ -39,14 +39,6 @@ const EXPANSION_MAX: usize = 4;
 const ELEMENT_BYTES: usize = 384;
 /// The copies of a body: repaired, parsed, and its spans in protobuf.
 const COPIES: usize = 4;
-/// The headers that the SDK sends, or that Alloy allows.
-const HEADERS: [&str; 5] = [
-    "Traceparent",
-    "X-API-Key",
-    "X-Faro-Session-Id",
-    "X-Scope-OrgID",
-    "Idempotency-Key",
-];
 
 metrics! {
     /// The API to which the Faro SDK sends.
@@ -108,6 +100,7 @@ impl PushApi for FaroApi {
         let Server {
             listen,
             origins,
+            headers,
             api_key,
             bytes_max,
             rate,
@@ -123,7 +116,7 @@ impl PushApi for FaroApi {
                 maps: MapFiles::new(locations),
             },
             // The SDK reads after which time it may send again.
-            cors: (!origins.is_empty()).then(|| Cors::new(origins, &HEADERS, &["Retry-After"])),
+            cors: (!origins.is_empty()).then(|| Cors::new(origins, headers, &["Retry-After"])),
             api_key,
             rate_limit: rate.map(RateLimit::new),
         };

@@ -13,7 +13,7 @@ use alloy_config::{Body, ByteSize, ConversionError, FromValue, Value};
 mod metrics;
 
 /// The supported stages.
-pub(super) const NAMES: [&str; 28] = [
+pub(super) const NAMES: [&str; 29] = [
     "stage.cri",
     "stage.decolorize",
     "stage.docker",
@@ -35,6 +35,7 @@ pub(super) const NAMES: [&str; 28] = [
     "stage.regex",
     "stage.replace",
     "stage.sampling",
+    "stage.split_json",
     "stage.static_labels",
     "stage.structured_metadata",
     "stage.structured_metadata_drop",
@@ -45,14 +46,10 @@ pub(super) const NAMES: [&str; 28] = [
 ];
 
 /// The other stages of Alloy, each with its replacement.
-const ELSEWHERE: [(&str, &str); 4] = [
+const ELSEWHERE: [(&str, &str); 3] = [
     (
         "stage.eventlogmessage",
         "stage.regex can take the message apart",
-    ),
-    (
-        "stage.split_json",
-        "stage.json can extract what is in the line",
     ),
     (
         "stage.windowsevent",
@@ -182,6 +179,10 @@ fn stage(name: &str, body: &mut Body<'_>) -> Result<Stage, String> {
                 trim_newlines,
             )?)
         }
+        "stage.split_json" => match body.optional::<Option<String>>("source", None) {
+            Some(source) if source.is_empty() => return Err("source must not be empty".to_owned()),
+            source => Stage::SplitJson(source),
+        },
         "stage.output" => Stage::Output(body.required("source")),
         "stage.pack" => {
             let labels = body.required("labels");

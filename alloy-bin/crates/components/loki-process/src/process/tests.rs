@@ -42,8 +42,12 @@ fn a_stage_that_can_have_no_effect_gets_a_warning() {
 fn what_is_wrong_with_a_stage_is_said() {
     for (inside, expected) in [
         (
-            "stage.split_json { }",
-            "stage.split_json: this stage of Alloy's is not supported here: stage.json can",
+            "stage.windowsevent { }",
+            "stage.windowsevent: this stage of Alloy's is not supported here: stage.regex can",
+        ),
+        (
+            "stage.split_json { source = \"\" }",
+            "stage.split_json: source must not be empty",
         ),
         (
             "stage.template {\nsource = \"a\"\n}",
@@ -625,4 +629,44 @@ fn stages_make_of_lines_what_promtail_makes_of_them() {
         "cases are missing: {:?}",
         expected.keys()
     );
+}
+
+#[test]
+fn only_an_array_is_split() {
+    let check = |stages: &str, line: &'static str, expected: &[(i64, &str)]| {
+        let receiver = receiver(stages, Vec::new());
+        let batch = batch(&Vec::from_iter(line.split(';')));
+        let time_ns = batch.streams[0].entries[0].timestamp_ns;
+        let outcome = receiver.now.get().pipeline.process(&batch);
+        let entries = outcome
+            .batch
+            .streams
+            .iter()
+            .flat_map(|stream| &stream.entries);
+        let lines = entries.map(|entry| {
+            (
+                entry.timestamp_ns - time_ns,
+                str::from_utf8(&entry.line).unwrap(),
+            )
+        });
+        assert_eq!(Vec::from_iter(lines), expected, "{line}");
+    };
+    let split = "stage.split_json { }";
+    check(
+        split,
+        r#" [{"a": 1.0}, [2], "x"]"#,
+        &[(0, r#"{"a": 1.0}"#), (1, "[2]"), (2, r#""x""#)],
+    );
+    check(
+        split,
+        "[1, 1, 1];[1]",
+        &[(0, "1"), (1, "1"), (2, "1"), (3, "1")],
+    );
+    check(split, "[]", &[]);
+    for other in ["[1, 2", "[INFO] up", r#"{"a": [1]}"#] {
+        check(split, other, &[(0, other)]);
+    }
+    let inner = "stage.json {\nexpressions = {a = \"\"}\n}\nstage.split_json {\nsource = \"a\"\n}";
+    check(inner, r#"{"a": [1, 2]}"#, &[(0, "1"), (1, "2")]);
+    check(inner, "[1, 2]", &[(0, "[1, 2]")]);
 }

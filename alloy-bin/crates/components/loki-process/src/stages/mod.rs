@@ -24,6 +24,7 @@
 //! | `selector.rs` | LogQL stream selectors and line filters |
 //! | `drop.rs`, `limit.rs`, `sampling.rs` | the lines that are dropped or delayed |
 //! | `join.rs` | several lines -> one |
+//! | `split_json.rs` | one line -> several |
 //!
 //! The result for a stream does not depend on how its lines are cut into batches. Lines are joined
 //! within one batch: if the last lines may continue, the pipeline reports them, and the source offers
@@ -62,6 +63,7 @@ mod run;
 mod sampling;
 pub(crate) mod searches;
 mod selector;
+mod split_json;
 mod template;
 mod timestamp;
 pub(crate) mod trace;

@@ -67,6 +67,8 @@ pub enum Stage {
     Replace(Replace),
     /// `stage.sampling`, with the reason for the metrics.
     Sampling(Sampling, String),
+    /// `stage.split_json`, with the name of the value that is split instead of the line.
+    SplitJson(Option<String>),
     /// `stage.static_labels`
     StaticLabels(Vec<(String, String)>),
     /// `stage.structured_metadata`
@@ -105,6 +107,8 @@ pub(super) const LIMITED: &str = "ratelimit_drop_stage";
 /// The reason for lines that `stage.json` drops because they are not JSON.
 pub(super) const MALFORMED: &str = "malformed_json";
 
+/// The reason for lines of which `stage.split_json` leaves nothing.
+pub(super) const EMPTY_ARRAY: &str = "empty_array";
 /// The maximum time to wait for the rest of a CRI line. Runtimes write all parts of a line at once,
 /// unless the program pauses in the middle of it.
 pub(super) const CRI_WAIT: Duration = Duration::from_secs(3);
@@ -355,7 +359,7 @@ fn depends_on_earlier_lines(stage: &Stage) -> bool {
         Stage::Timestamp(stage) => {
             stage.on_duplicate == OnDuplicate::Fudge || stage.on_failure == OnFailure::Fudge
         }
-        Stage::Multiline(_) => true,
+        Stage::Multiline(_) | Stage::SplitJson(_) => true,
         Stage::Match(Match::Keep(_, inner)) => inner.iter().any(depends_on_earlier_lines),
         _ => false,
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 
 use super::carried::{self, Earlier, Updates};
 use super::equal_times::Changes;
@@ -12,14 +12,14 @@ use super::label_sets::LabelSets;
 use super::limit::{Taken, Verdict};
 use super::line::{Extracted, Line, Value};
 use super::pipeline::{
-    CRI_WAIT, DOCKER_STAGES, DOCKER_TIMESTAMP, LIMITED, MALFORMED, Misread, Step,
+    CRI_WAIT, DOCKER_STAGES, DOCKER_TIMESTAMP, EMPTY_ARRAY, LIMITED, MALFORMED, Misread, Step,
 };
 use super::searches::Tally;
 use super::timestamp::Clocks;
 use super::trace::Seen;
 use super::{
     Cri, Limit, Match, Measured, OnDuplicate, OnFailure, Outcome, Pipeline, Stage, cri, docker,
-    truncate,
+    split_json, truncate,
 };
 use alloy_component::log_source::internal::Question;
 use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream};
@@ -276,6 +276,15 @@ impl<'p> Run<'p> {
                 }
                 return None;
             }
+            Stage::SplitJson(source) => {
+                let elements = split_json::elements(&line, source.as_deref());
+                self.count(at, elements.is_some());
+                match elements {
+                    Some(elements) if elements.is_empty() => return self.drop(EMPTY_ARRAY),
+                    Some(elements) => return self.go_split(line, elements, at + 1),
+                    None => {}
+                }
+            }
             Stage::Timestamp(stage) => {
                 let found = stage.find(&line);
                 self.count(at, found != Ok(None));
@@ -385,6 +394,22 @@ impl<'p> Run<'p> {
         }
         for line in ready {
             self.go_joined(line, at + 1);
+        }
+        None
+    }
+
+    /// Goes on with a line for each text. Returns `None`, because they replace the line.
+    fn go_split(&mut self, line: Line<'p>, texts: Vec<Bytes>, at: usize) -> Option<Line<'p>> {
+        // Loki keeps only one of several lines with the same time and text, so their times may move.
+        for text in texts {
+            self.go(
+                Line {
+                    text,
+                    may_move: true,
+                    ..line.clone()
+                },
+                at,
+            );
         }
         None
     }

@@ -135,6 +135,7 @@ fn describe(step: &Step) -> Description {
             }
             content("structured_metadata", goals)
         }
+        Stage::SplitJson(_) => one("split_json", "be a JSON array"),
         Stage::Template(_) => one("template", "get a text from the template"),
         Stage::Tenant(Tenant::Label(name)) => one("tenant", &format!("have the label {name:?}")),
         Stage::Tenant(Tenant::Source(source)) => one("tenant", &value(source)),

@@ -83,7 +83,14 @@ impl Seen {
 pub(crate) fn traces(pipeline: &Pipeline, seen: Vec<Seen>, outcome: &Outcome) -> Vec<LineTrace> {
     let mut by_line = BTreeMap::<usize, Vec<Seen>>::new();
     for one in seen {
-        by_line.entry(one.from).or_default().push(one);
+        // Of a line that was split, only the first part is followed.
+        let steps = by_line.entry(one.from).or_default();
+        if steps
+            .last()
+            .is_none_or(|last| last.step < one.step && last.dropped.is_none())
+        {
+            steps.push(one);
+        }
     }
     let mut outputs = BTreeMap::new();
     let mut origins = outcome.from.iter();
@@ -94,7 +101,7 @@ pub(crate) fn traces(pipeline: &Pipeline, seen: Vec<Seen>, outcome: &Outcome) ->
                 entry: entry.clone(),
                 extracted: BTreeMap::new(),
             };
-            outputs.insert(*from, state);
+            outputs.entry(*from).or_insert(state);
         }
     }
     let numbers = stage_numbers(pipeline);

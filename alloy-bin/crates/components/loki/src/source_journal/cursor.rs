@@ -11,7 +11,7 @@ const FILE: &str = "cursor";
 ///
 /// # Errors
 /// Fails if the system reports an error or the file is damaged. Both are logged already.
-pub(super) fn load(folder: &Path) -> io::Result<Option<String>> {
+pub fn load(folder: &Path) -> io::Result<Option<String>> {
     let effect = "the cursor is lost, beginning at max_age";
     storage::load(&folder.join(FILE), effect, |bytes| {
         let text = String::from_utf8(bytes).ok()?;

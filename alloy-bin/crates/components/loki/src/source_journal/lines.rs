@@ -73,8 +73,8 @@ fn labels(shape: &Shape, id: &str, entry: &Entry) -> Option<Labels> {
         }
         fields.insert(format!("__journal_{}", name.to_ascii_lowercase()), value);
     }
-    fields.extend(shape.labels.clone());
     fields.insert("job".to_owned(), id.to_owned());
+    fields.extend(shape.labels.clone());
     let mut labels = LabelSet::new(
         fields
             .iter()

@@ -300,11 +300,7 @@ fn an_entry_becomes_a_line_with_labels() {
     );
     let arguments = decode("format_as_json = true\nlabels = {job = \"own\"}", &receiver).unwrap();
     let made = batch(&arguments.shape, "id", &[entry]);
-    assert_eq!(
-        made.streams[0].labels.get("job"),
-        Some("id"),
-        "it says where the line was read"
-    );
+    assert_eq!(made.streams[0].labels.get("job"), Some("own"));
     let expected = r#"{"MESSAGE":"hello","PRIORITY":"4","_SYSTEMD_UNIT":"a.service","__REALTIME_TIMESTAMP":"7"}"#;
     assert_eq!(made.streams[0].entries[0].line, expected);
 }

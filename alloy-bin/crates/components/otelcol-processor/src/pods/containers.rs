@@ -44,10 +44,9 @@ pub(super) fn describe_container(pod: &Pod, rules: &Rules, resource: &mut Attrib
         .and_then(|spec| Image::parse(&spec.image));
     if let Some(image) = image {
         found.push(("container.image.name", AnyValue::text(image.repository)));
-        found.push((
-            "container.image.tag",
-            AnyValue::text(image.tag.unwrap_or("latest")),
-        ));
+        let tag = AnyValue::text(image.tag.unwrap_or("latest"));
+        found.push(("container.image.tags", AnyValue::list([tag.clone()])));
+        found.push(("container.image.tag", tag));
         if let Some(version) = image.version() {
             found.push(("service.version", AnyValue::text(&version)));
         }

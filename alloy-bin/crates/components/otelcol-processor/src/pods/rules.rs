@@ -92,7 +92,7 @@ const METADATA: [&str; 31] = [
 /// The names that are added if `metadata` is not set.
 const DEFAULT: [&str; 8] = [
     "container.image.name",
-    "container.image.tag",
+    "container.image.tags",
     "k8s.deployment.name",
     "k8s.namespace.name",
     "k8s.node.name",
@@ -233,13 +233,7 @@ impl Rules {
 }
 
 fn apply(rules: &[Rule], kind: Kind, what: &str, texts: &Texts) -> Vec<(String, String)> {
-    // The names for pods, namespaces and nodes are older than the convention.
-    let is_old = matches!(kind, Kind::Pod | Kind::Namespace | Kind::Node);
-    let prefix = format!(
-        "k8s.{}.{what}{}.",
-        kind.name(),
-        if is_old { "s" } else { "" }
-    );
+    let prefix = format!("k8s.{}.{what}.", kind.name());
     let mut found = Vec::new();
     rules
         .iter()

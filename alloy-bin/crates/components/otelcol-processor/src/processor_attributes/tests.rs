@@ -304,8 +304,8 @@ fn wrong_blocks_say_what_to_do() {
         "expected one of",
     );
     check(
-        r#"action {; key = "a"; action = "upsert"; from_context = "x"; }"#,
-        "headers of requests",
+        r#"action {; key = "a"; action = "upsert"; from_context = "metadata.X-Api-Key"; }"#,
+        "may name a credential",
     );
     let action = r#"action {; key = "a"; action = "hash"; }; "#;
     check(

@@ -25,7 +25,11 @@ const PODS: &str = r#"{"metadata": {"resourceVersion": "1"}, "items": [
 /// Returns a message with one record whose resource has these attributes.
 fn logs(resource: &[(&str, &str)], client: Option<&str>) -> OtlpBatch {
     let pair = |(name, value): &(&str, &str)| {
-        format!(r#"{{"key":"{name}","value":{{"stringValue":"{value}"}}}}"#)
+        let text = format!(r#"{{"stringValue":"{}"}}"#, value.trim_matches(['[', ']']));
+        match value.starts_with('[') {
+            true => format!(r#"{{"key":"{name}","value":{{"arrayValue":{{"values":[{text}]}}}}}}"#),
+            false => format!(r#"{{"key":"{name}","value":{text}}}"#),
+        }
     };
     let pairs: Vec<String> = resource.iter().map(pair).collect();
     let text = format!(
@@ -103,7 +107,7 @@ async fn pods_are_found_by_their_address_and_described_by_default() {
     let scene = Scene::new("").await;
     let web = [
         ("container.image.name", "reg:5000/web"),
-        ("container.image.tag", "v3"),
+        ("container.image.tags", "[v3]"),
     ];
     let pod = [
         ("k8s.deployment.name", "web"),
@@ -173,7 +177,7 @@ async fn associations_and_rules_are_as_configured() {
     )
     .await;
     let web = [
-        ("k8s.pod.labels.team", "red"),
+        ("k8s.pod.label.team", "red"),
         ("service.name", "web-eu"),
         ("tier", "gold"),
         ("x.template-hash", "6f"),

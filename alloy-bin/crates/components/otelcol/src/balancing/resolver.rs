@@ -72,7 +72,10 @@ impl Default for Resolver {
 
 impl Decode for Resolver {
     fn decode(body: &mut Body<'_>) -> Self {
-        body.unsupported(&["aws_cloud_map"]);
+        body.unsupported(
+            &["aws_cloud_map"],
+            "use the block dns with the name of the service",
+        );
         let mut all: Vec<Resolver> = Vec::new();
         all.extend(
             body.block::<Static>("static")
@@ -85,7 +88,10 @@ impl Decode for Resolver {
                 .map(Resolver::Kubernetes),
         );
         #[cfg(not(feature = "kubernetes"))]
-        body.unsupported(&["kubernetes"]);
+        body.unsupported(
+            &["kubernetes"],
+            "build the agent with the feature \"kubernetes\", or use the block dns",
+        );
         if all.len() != 1 {
             body.error(
                 "exactly one of the blocks \"static\", \"dns\" and \"kubernetes\" is necessary",

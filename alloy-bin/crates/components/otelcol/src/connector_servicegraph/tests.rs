@@ -146,6 +146,45 @@ fn databases_and_queues_are_connections_of_their_own() {
 }
 
 #[test]
+fn consumers_are_paired_with_the_producer_of_their_link_in_any_order_and_on_any_member() {
+    let producer = span("shop", &CALL.replace("\"kind\":3", "\"kind\":4"));
+    let consumer = |service: &str, id: u8| {
+        let link = r#""links":[{"traceId":"03030303030303030303030303030303","spanId":"0a0a0a0a0a0a0a0a"}]"#;
+        let text = alloy_otlp_core::otlp_to_json(&span(
+            service,
+            &format!(r#""spanId":"{id:016x}","kind":5,{link}"#),
+        ));
+        message(
+            Signal::Traces,
+            &text
+                .replace("01010101", "02020202")
+                .replace("03030303", "01010101"),
+        )
+    };
+    let (mut owner, mut other) = (graph("store { ttl = \"1ms\" }"), graph(""));
+    owner.add(&consumer("early", 1));
+    owner.add(&producer);
+    owner.add(&consumer("late", 2));
+    other.add(&consumer("far", 3));
+    assert!(other.has_strays);
+    owner
+        .adopt(&other.take_moving(&|_| Some(0))[0].content)
+        .unwrap();
+    std::thread::sleep(Duration::from_millis(2));
+    owner.expire();
+    let expected =
+        ["early", "far", "late"].map(|server| format!("1 shop {server} messaging_system false"));
+    assert_eq!(
+        values(&owner, "traces_service_graph_request_total"),
+        expected
+    );
+    assert_eq!(
+        (owner.counts.expired, owner.waiting(), other.has_strays),
+        (0, 0, false)
+    );
+}
+
+#[test]
 fn services_that_send_no_spans_are_named_by_others() {
     let mut graph = graph("virtual_node_extra_label = true; store { ttl = \"1ms\" }");
     let peer = r#""attributes":[{"key":"peer.service","value":{"stringValue":"bank"}}]"#;

@@ -144,6 +144,7 @@ mod tests {
         suffixes: true,
         resource_labels: false,
         keep_identifying: false,
+        custom_buckets: false,
     };
 
     /// Returns a message with a gauge of this name. Without a name, the translation drops its point.

@@ -57,10 +57,12 @@ impl LocalWriter for Bridge {
             scope_labels,
             suffixes,
             resource_labels,
+            custom_buckets,
             ..
         } = now.options;
+        let buckets = if custom_buckets { " custom" } else { "" };
         let text = format!(
-            "{scope_labels} {suffixes} {resource_labels} {}",
+            "{scope_labels} {suffixes} {resource_labels}{buckets} {}",
             now.next.destination()?
         );
         Some(twox_hash::XxHash3_64::oneshot(text.as_bytes()))

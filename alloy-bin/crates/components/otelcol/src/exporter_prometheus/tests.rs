@@ -64,6 +64,7 @@ async fn a_later_resource_waits_for_room_and_what_the_sender_repeats_counts_once
         suffixes: true,
         resource_labels: false,
         keep_identifying: false,
+        custom_buckets: false,
     };
     let now = ActiveSettings {
         options,
@@ -155,6 +156,7 @@ async fn known_series_come_without_labels_unless_somebody_reads_them() {
         suffixes: false,
         resource_labels: false,
         keep_identifying: false,
+        custom_buckets: false,
     };
     let now = ActiveSettings {
         options,

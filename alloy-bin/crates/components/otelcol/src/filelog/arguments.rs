@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use alloy_component::{SharedTarget, Target};
 use alloy_config::{Body, ByteSize, Decode, Value, ignore_with_warning};
-use alloy_go_compat::regex::go_regex;
 use alloy_tailing::followed_files::{
     self, Decompression, FileMatch, FileWatch, OnPositionsFileError,
 };
 use alloy_tailing::{Encoding, Format, Limits};
 
 use super::evaluate::Template;
-use super::lines::{FileAttributes, Multiline, Reader, Settings};
+use super::lines::{FileAttributes, Reader, Settings};
 use super::operators::Operator;
 use super::pipeline::Pipeline;
+use crate::multiline::Multiline;
 use crate::otlp::{DebugMetrics, Storage};
 
 /// The arguments of the block: the lines, and what becomes of them.
@@ -37,9 +37,8 @@ impl Decode for Arguments {
         read_refused(body);
         body.block::<Retry>("retry_on_failure");
         let output = body.required_block("output");
-        let multiline: Option<MultilineBlock> = body.block("multiline");
         let settings = Settings {
-            multiline: multiline.and_then(|multiline| multiline.0),
+            multiline: Multiline::read(body),
             flush_period: body.optional("force_flush_period", Duration::from_millis(500)),
             keeps_leading_spaces: body.optional("preserve_leading_whitespaces", false),
             keeps_trailing_spaces: body.optional("preserve_trailing_whitespaces", false),
@@ -96,7 +95,20 @@ fn read_refused(body: &mut Body<'_>) {
     ] {
         alloy_config::only(body, name, false, why);
     }
-    body.unsupported(&["header", "ordering_criteria"]);
+    body.unsupported(
+        &["header"],
+        "parse the first lines of the files with operators",
+    );
+    body.unsupported(
+        &["ordering_criteria"],
+        "all files that match are read; narrow include or exclude",
+    );
+    alloy_config::always(
+        body,
+        "skip_unmodified_files",
+        true,
+        "a file that has not changed is never opened",
+    );
 }
 
 fn source(body: &mut Body<'_>) -> followed_files::Arguments {
@@ -205,35 +217,6 @@ fn pipeline(body: &mut Body<'_>) -> Pipeline {
         body.error_at("operators", format!("operators: {error}"));
         Pipeline::default()
     })
-}
-
-struct MultilineBlock(Option<Multiline>);
-
-impl Decode for MultilineBlock {
-    fn decode(body: &mut Body<'_>) -> Self {
-        let start: String = body.optional("line_start_pattern", String::new());
-        let end: String = body.optional("line_end_pattern", String::new());
-        let omits_pattern = body.optional("omit_pattern", false);
-        let (name, text) = match (start.is_empty(), end.is_empty()) {
-            (false, true) => ("line_start_pattern", start),
-            (true, false) => ("line_end_pattern", end),
-            _ => {
-                body.error("exactly one of line_start_pattern and line_end_pattern must be set");
-                return MultilineBlock(None);
-            }
-        };
-        match go_regex(&text) {
-            Ok(pattern) => MultilineBlock(Some(Multiline {
-                pattern,
-                is_end: name == "line_end_pattern",
-                omits_pattern,
-            })),
-            Err(error) => {
-                body.error_at(name, error);
-                MultilineBlock(None)
-            }
-        }
-    }
 }
 
 /// A `retry_on_failure` block. Lines wait in their file until the receivers take them.

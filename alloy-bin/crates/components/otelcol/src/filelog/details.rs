@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::Value as Json;
 
-use super::entry::{Entry, Field};
+use super::entry::{Entry, Field, text_of};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::unhex;
 use alloy_go_compat::time::TimeFormat as GoFormat;
@@ -72,7 +72,10 @@ impl Decode for Time {
         if from.is_none() && !body.has("parse_from") {
             body.error("missing required attribute \"parse_from\"");
         }
-        body.unsupported(&["time_zone_locations"]);
+        body.unsupported(
+            &["time_zone_locations"],
+            "set location, or use a layout with an offset",
+        );
         let kind = body.optional("layout_type", "strptime".to_owned());
         let text: String = body.required("layout");
         let location: Option<String> = body
@@ -124,12 +127,7 @@ impl Time {
                     .parse(value.as_str().ok_or_else(invalid)?, now)
                     .ok_or_else(invalid)?
             }
-            Layout::Epoch(unit) => {
-                let text = value
-                    .as_str()
-                    .map_or_else(|| value.to_string(), str::to_owned);
-                epoch(text.trim(), *unit).ok_or_else(invalid)?
-            }
+            Layout::Epoch(unit) => epoch(text_of(&value).trim(), *unit).ok_or_else(invalid)?,
         };
         entry.time_ns = Some(time);
         Ok(())

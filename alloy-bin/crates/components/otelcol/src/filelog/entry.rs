@@ -209,3 +209,29 @@ impl std::fmt::Display for Field {
         self.keys.iter().try_for_each(|key| write!(f, "[{key:?}]"))
     }
 }
+
+/// Returns a value as text. A number has all its digits, without an exponent or `.0`, because JSON's whole numbers become floats.
+pub(super) fn text_of(value: &Json) -> String {
+    match value {
+        Json::String(text) => text.clone(),
+        Json::Number(number) if number.is_f64() => number.as_f64().unwrap_or_default().to_string(),
+        other => other.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    #[test]
+    fn a_number_has_its_digits() {
+        for (value, text) in [
+            (json!(503.0), "503"),
+            (json!(1.5), "1.5"),
+            (json!(1.799e18), "1799000000000000000"),
+            (json!(-7), "-7"),
+        ] {
+            assert_eq!(super::text_of(&value), text);
+        }
+    }
+}

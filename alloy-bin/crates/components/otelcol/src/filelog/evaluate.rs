@@ -206,10 +206,7 @@ fn call(function: Function, argument: &Json) -> Result<Json, String> {
         Function::Lower => text()?.to_lowercase().into(),
         Function::Upper => text()?.to_uppercase().into(),
         Function::Trim => text()?.trim().into(),
-        Function::String => match argument {
-            Json::String(text) => text.clone().into(),
-            other => other.to_string().into(),
-        },
+        Function::String => super::entry::text_of(argument).into(),
         Function::Type => match argument {
             Json::Null => "nil",
             Json::Bool(_) => "bool",

@@ -5,27 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use regex::Regex;
 use serde_json::{Map, Value as Json};
 
 use super::entry::Entry;
 use super::evaluate::Template;
 use super::message::message;
 use super::pipeline::Pipeline;
+use crate::multiline::Multiline;
 use crate::otlp::Output;
 use alloy_component::log_source::internal::Question;
 use alloy_component::{ConsumeError, Consumer, Unfinished};
 use alloy_formats::telemetry::{LogBatch, OtlpBatch, Page, Signal, write_metrics};
 use alloy_tailing::is_cri_part;
-
-/// A `multiline` block: which lines belong to one entry.
-#[derive(Debug, Clone)]
-pub(super) struct Multiline {
-    /// An entry begins, or ends, with a line in which this matches.
-    pub(super) pattern: Regex,
-    pub(super) is_end: bool,
-    pub(super) omits_pattern: bool,
-}
 
 /// How entries are made of lines.
 #[derive(Debug)]
@@ -108,29 +99,7 @@ impl Settings {
                     entries.extend(self.entry(index + at, &line, &file));
                     continue;
                 };
-                let is_match = multiline.pattern.is_match(&line);
-                let line = if is_match && multiline.omits_pattern {
-                    multiline.pattern.replace(&line, "")
-                } else {
-                    line
-                };
-                if is_match
-                    && !multiline.is_end
-                    && let Some((from, text)) = open.take()
-                {
-                    entries.extend(self.entry(from, &text, &file));
-                }
-                match &mut open {
-                    Some((_, text)) => {
-                        text.push('\n');
-                        text.push_str(&line);
-                    }
-                    None => open = Some((index + at, line.into_owned())),
-                }
-                if is_match
-                    && multiline.is_end
-                    && let Some((from, text)) = open.take()
-                {
+                if let Some((from, text)) = multiline.push(&mut open, index + at, &line) {
                     entries.extend(self.entry(from, &text, &file));
                 }
             }

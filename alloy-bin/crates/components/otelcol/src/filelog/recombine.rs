@@ -74,7 +74,7 @@ impl Recombine {
         let text = match self.field.get(&entry).as_deref() {
             Some(Json::String(text)) => text.clone(),
             Some(Json::Null) | None => String::new(),
-            Some(other) => other.to_string(),
+            Some(other) => super::entry::text_of(other),
         };
         let at = match index {
             Some(at) => {

@@ -5,6 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use subtle::ConstantTimeEq;
 
+use super::htpasswd::Htpasswd;
 use alloy_config::{Capsule, CapsuleType, Value};
 use alloy_http::{AwsOptions, Credentials};
 
@@ -18,6 +19,17 @@ pub struct Handler {
     credentials: Option<Credentials>,
     /// The options if requests are signed for AWS.
     aws: Option<AwsOptions>,
+    /// The users that a receiver lets in, instead of the one in `headers`.
+    users: Option<Htpasswd>,
+    tenant: Option<TenantHeader>,
+}
+
+/// A header of an exporter's requests whose value comes from the requests of clients.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct TenantHeader {
+    pub(crate) name: HeaderName,
+    /// The name of the clients' header, in lower case.
+    pub(crate) source: String,
 }
 
 impl CapsuleType for Handler {
@@ -38,11 +50,25 @@ impl Handler {
     pub fn known_by(name: HeaderName, value: &str) -> Result<Self, String> {
         let headers = HeaderMap::from_iter([(name, sensitive(value)?)]);
         Ok(Handler {
-            headers,
             identifies: true,
-            credentials: None,
-            aws: None,
+            ..Handler::headers_of(headers)
         })
+    }
+
+    /// Makes receivers let in the users in this text of a file of Apache.
+    pub(crate) fn with_users(mut self, htpasswd: &str) -> Result<Self, String> {
+        (self.users, self.identifies) = (Some(Htpasswd::parse(htpasswd)?), true);
+        Ok(self)
+    }
+
+    /// Makes exporters send each message with its tenant.
+    pub(crate) fn with_tenant(mut self, tenant: Option<TenantHeader>) -> Self {
+        self.tenant = tenant;
+        self
+    }
+
+    pub(super) fn tenant(&self) -> Option<&TenantHeader> {
+        self.tenant.as_ref()
     }
 
     /// Creates a handler for other headers, which do not identify a client.
@@ -52,16 +78,16 @@ impl Handler {
             identifies: false,
             credentials: None,
             aws: None,
+            users: None,
+            tenant: None,
         }
     }
 
     /// Creates a handler for credentials that the client fetches from another server.
     pub fn fetching(credentials: Credentials) -> Self {
         Handler {
-            headers: HeaderMap::new(),
-            identifies: false,
             credentials: Some(credentials),
-            aws: None,
+            ..Handler::headers_of(HeaderMap::new())
         }
     }
 
@@ -92,9 +118,20 @@ impl Handler {
         self.identifies
     }
 
+    /// Returns true if a receiver lets in a request with these headers.
+    pub(super) async fn allows(&self, headers: &HeaderMap) -> bool {
+        let given = headers
+            .get(header::AUTHORIZATION)
+            .map(HeaderValue::as_bytes);
+        match &self.users {
+            Some(users) => users.allows(given.unwrap_or_default()).await,
+            None => self.has_same(headers),
+        }
+    }
+
     /// Returns true if a request has these headers. The comparison of the secrets takes the same
     /// time wherever the first difference is.
-    pub(super) fn allows(&self, headers: &HeaderMap) -> bool {
+    fn has_same(&self, headers: &HeaderMap) -> bool {
         self.headers.iter().all(|(name, wanted)| {
             let given = headers
                 .get(name)
@@ -116,10 +153,8 @@ impl Handler {
     /// Returns a placeholder for configurations that are only checked.
     pub fn placeholder() -> Value {
         let handler = Handler {
-            headers: HeaderMap::new(),
             identifies: true,
-            credentials: None,
-            aws: None,
+            ..Handler::headers_of(HeaderMap::new())
         };
         Capsule::new(std::sync::Arc::new(handler)).into()
     }
@@ -143,14 +178,14 @@ mod tests {
         let check = |value: &str, expected: bool| {
             let headers =
                 HeaderMap::from_iter([(header::AUTHORIZATION, value.parse().expect("a header"))]);
-            assert_eq!(basic.allows(&headers), expected, "{value}");
+            assert_eq!(basic.has_same(&headers), expected, "{value}");
         };
         check("Basic dTpwOng=", true);
         check("bAsIC  dTpwOng= ", true);
         check("Basic dTpwOng", false);
         check("Bearer dTpwOng=", false);
         check("", false);
-        assert!(!basic.allows(&HeaderMap::new()));
+        assert!(!basic.has_same(&HeaderMap::new()));
         assert!(Handler::basic("u:v", "p").is_err());
         assert!(Handler::known_by(header::AUTHORIZATION, "a\nb").is_err());
         assert!(!format!("{basic:?}").contains("dTpw"), "{basic:?}");

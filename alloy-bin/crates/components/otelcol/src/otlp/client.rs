@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use http::{HeaderMap, Uri};
 
-use super::{DebugMetrics, Handler, Storage, sensitive};
+use super::{DebugMetrics, Handler, Storage, TenantHeader, sensitive};
 use alloy_config::{Body, ConversionError, Decode, FromValue, Secret, ShownUrl, Value, check_url};
 use alloy_delivery::{Policy, RetryLimit, WalSettings, WhenFull};
 use alloy_formats::telemetry::Signal;
@@ -123,7 +123,13 @@ impl Default for Batch {
 impl Decode for Batch {
     fn decode(body: &mut Body<'_>) -> Self {
         let goes = "a request is sent when it has max_size items, or after flush_timeout";
-        alloy_config::ignore_with_warning(body, &[("min_size", goes)]);
+        alloy_config::ignore_with_warning(
+            body,
+            &[
+                ("min_size", goes),
+                ("partition", "each tenant has its own requests"),
+            ],
+        );
         alloy_config::only(
             body,
             "sizer",
@@ -273,14 +279,20 @@ pub struct ClientTls {
 
 impl Decode for ClientTls {
     fn decode(body: &mut Body<'_>) -> Self {
-        body.unsupported(&[
-            "cipher_suites",
-            "curve_preferences",
-            "include_insecure_cipher_suites",
-            "include_system_ca_certs_pool",
-            "max_version",
-            "tpm",
-        ]);
+        body.unsupported(
+            &[
+                "cipher_suites",
+                "curve_preferences",
+                "include_insecure_cipher_suites",
+                "max_version",
+            ],
+            "the client offers TLS 1.2 and 1.3 with all safe suites and curves; remove it",
+        );
+        body.unsupported(
+            &["include_system_ca_certs_pool"],
+            "put all authorities into the file of ca_file",
+        );
+        body.unsupported(&["tpm"], "give the key in key_file or key_pem");
         // Changed files are detected within seconds, whatever the value is.
         let _: Duration = body.optional("reload_interval", Duration::ZERO);
         ClientTls {
@@ -346,7 +358,10 @@ impl ClientBlock {
 
     /// Reads the arguments for the connections of a gRPC client.
     pub(crate) fn with_grpc(mut self, body: &mut Body<'_>) -> Self {
-        body.unsupported(&["authority"]);
+        body.unsupported(
+            &["authority"],
+            "the authority is the endpoint; set server_name in the block tls for the certificate",
+        );
         if self.auth.as_ref().is_some_and(|auth| auth.aws().is_some()) {
             body.error_at(
                 "auth",
@@ -398,6 +413,10 @@ impl ClientBlock {
             headers.extend(auth.headers().clone());
         }
         Ok(headers)
+    }
+
+    pub(super) fn tenant(&self) -> Option<&TenantHeader> {
+        self.auth.as_ref()?.tenant()
     }
 
     pub(super) fn http(&self, is_grpc: bool) -> HttpClientOptions {

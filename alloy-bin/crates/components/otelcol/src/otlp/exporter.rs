@@ -7,11 +7,14 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
-use http::Uri;
+use bytes::Bytes;
+use http::header::CONTENT_TYPE;
+use http::{HeaderValue, Request, Uri};
 use tokio_util::sync::CancellationToken;
 
 use super::{ClientBlock, Common};
 use crate::screening::Screening;
+use crate::tenants::TenantHeaders;
 use alloy_component::{
     ConsumeError, Consumer, Context, ExportType, Health, Reason, Removal, discard_otlp, export,
 };
@@ -22,7 +25,8 @@ use alloy_delivery::{
 use alloy_formats::telemetry::{OtlpBatch, Page, Signal, write_metrics};
 use alloy_otlp_core::internal::join_equal_resources;
 use alloy_otlp_core::{
-    Packing, first_resource, join_packed, otlp_part, packed_plain_bytes, split_packed,
+    Packing, first_resource, join_packed, otlp_part, packed_as_json, packed_plain_bytes,
+    split_packed,
 };
 
 const OVERSIZED: Reason = Reason::lost(
@@ -30,6 +34,19 @@ const OVERSIZED: Reason = Reason::lost(
     "dropped an item that is too large",
     "Raise `segment_bytes` in the block `wal`, or send smaller items.",
 );
+
+const BAD_TENANT: Reason = Reason::lost(
+    "invalid_tenant",
+    "dropped items whose tenant is blank or too long, or has a control character",
+    "Correct the header in the client. A tenant's name has at most 150 bytes.",
+);
+
+/// The functions that turn a request of each signal into JSON. The WAL has protobuf whatever the encoding is.
+const AS_JSON: [fn(&mut Request<Bytes>); 3] = [
+    |request| as_json(request, Signal::ALL[0]),
+    |request| as_json(request, Signal::ALL[1]),
+    |request| as_json(request, Signal::ALL[2]),
+];
 
 /// Largest size of an uncompressed request. By default, receivers accept 4 MiB over gRPC.
 const REQUEST_BYTES: usize = 3 << 20;
@@ -54,6 +71,8 @@ pub struct Destination<'a> {
     pub timeout: Duration,
     /// The endpoints, if there are several.
     pub balance: Option<Balance>,
+    /// True if requests are sent as JSON.
+    pub is_json: bool,
 }
 
 /// How data is distributed over several endpoints.
@@ -77,6 +96,8 @@ pub struct Exporter {
     split: Option<Split>,
     /// The number of requests in flight.
     queues: usize,
+    /// The header of the clients' requests that names the tenant of a message.
+    tenant_source: Option<String>,
     all: Group<Signal>,
 }
 
@@ -105,7 +126,8 @@ impl Exporter {
                 timeout: destination.timeout,
                 dialect: destination.dialect,
                 takes_spans: signal == Signal::Traces,
-                unpack: None,
+                tenant_header: client.tenant().map(|tenant| tenant.name.clone()),
+                unpack: destination.is_json.then_some(AS_JSON[signal as usize]),
                 backends: balance.map(|balance| balance.backends[signal as usize].clone()),
             };
             let retry = Retry {
@@ -137,6 +159,9 @@ impl Exporter {
             }
             if signal == Signal::Metrics && balance.is_none() {
                 policy = policy.with_samples();
+            }
+            if client.tenant().is_some() {
+                policy = policy.with_tenants();
             }
             Ok((
                 Outbox::open_with(
@@ -170,6 +195,7 @@ impl Exporter {
             piece_bytes_max,
             split,
             queues: lanes,
+            tenant_source: client.tenant().map(|tenant| tenant.source.clone()),
             all,
         })
     }
@@ -196,6 +222,9 @@ impl Exporter {
 
     /// Does the same as [`Exporter::of_component`], and connects the logs to those of the other members of a cluster.
     pub fn in_context(self, context: &Context) -> Self {
+        if let Some(name) = &self.tenant_source {
+            context.ownership.shared::<TenantHeaders>().add(name);
+        }
         Exporter {
             all: self.all.in_context(context),
             ..self
@@ -281,6 +310,15 @@ fn is_mostly_shared(part: &OtlpBatch) -> bool {
         && is_large(half, part.items)
 }
 
+fn as_json(request: &mut Request<Bytes>, signal: Signal) {
+    if let Some(body) = packed_as_json(request.body(), signal) {
+        *request.body_mut() = body;
+        request
+            .headers_mut()
+            .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    }
+}
+
 fn now_ms() -> i64 {
     SystemTime::now()
         .duration_since(UNIX_EPOCH)
@@ -302,7 +340,22 @@ impl Sink for Exporter {
         if batch.items == 0 {
             return screening.finish(Ok(()));
         }
+        let source = self.tenant_source.as_deref().zip(batch.headers.as_ref());
+        let tenant = source.and_then(|(name, headers)| headers.find(name));
+        if tenant.is_some_and(|tenant| Piece::tenant_header(tenant).is_none()) {
+            discard_otlp(
+                batch,
+                &BAD_TENANT,
+                batch.items.into(),
+                "a header cannot carry the name of its tenant",
+            );
+            return screening.finish(Ok(()));
+        }
+        let tenant: Option<Arc<str>> = tenant.map(Arc::from);
         let mut pieces = self.pieces(batch).await;
+        pieces
+            .iter_mut()
+            .for_each(|piece| piece.tenant.clone_from(&tenant));
         pieces.retain(|piece| {
             let fits = piece.body.len() <= self.piece_bytes_max;
             if !fits {

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::ingest::{Encoding, Ingest, Refusal, Transport, read_otlp};
 use super::jaeger;
-use super::listener::{Manners, Port, client_of};
+use super::listener::{Manners, Port, client_of, request_headers};
 use super::reply::Reply;
 use super::settings::{GrpcProtocol, GrpcSettings};
 use alloy_formats::Compression;
@@ -78,10 +78,8 @@ async fn answer(
         *response.status_mut() = StatusCode::UNSUPPORTED_MEDIA_TYPE;
         return response;
     }
-    if settings
-        .auth
-        .as_ref()
-        .is_some_and(|auth| !auth.allows(request.headers()))
+    if let Some(auth) = &settings.auth
+        && !auth.allows(request.headers()).await
     {
         return failed(
             UNAUTHENTICATED,
@@ -125,11 +123,14 @@ async fn answer(
     };
     let patience = deadline(request.headers()).unwrap_or(PATIENCE);
     let client = client_of(request.extensions());
+    let headers = settings
+        .keeps_headers
+        .then(|| request_headers(request.headers()));
     let mut items = 0;
     let result = tokio::time::timeout(patience, async {
         let (mut batch, memory) =
             message(settings, ingest, signal, compression, request.into_body()).await?;
-        (items, batch.client) = (batch.items, client);
+        (items, batch.client, batch.headers) = (batch.items, client, headers);
         memory.process(ingest.deliver(&batch, patience)).await
     });
     let result = result

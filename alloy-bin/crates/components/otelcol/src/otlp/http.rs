@@ -10,7 +10,7 @@ use hyper::body::Incoming;
 use tokio_util::sync::CancellationToken;
 
 use super::ingest::{Encoding, Ingest, Refusal, Transport, read_otlp};
-use super::listener::{Manners, Port, client_of};
+use super::listener::{Manners, Port, client_of, request_headers};
 use super::reply::Reply;
 use super::settings::{HttpProtocol, HttpSettings, Keepalive};
 use super::{jaeger, zipkin};
@@ -182,7 +182,7 @@ async fn receive(
         .into_iter()
         .find(|signal| settings.paths[*signal as usize] == request.uri().path());
     let signal = signal.ok_or_else(|| HttpError::not_found("404 page not found"))?;
-    admit(settings, &request)?;
+    admit(settings, &request).await?;
     let Some(encoding) = content_type(request.headers()) else {
         let text =
             "415 unsupported media type, supported: [application/json, application/x-protobuf]";
@@ -197,15 +197,16 @@ async fn receive(
 }
 
 /// Checks the method and the credentials of a request.
-pub(super) fn admit(settings: &HttpSettings, request: &Request<Incoming>) -> Result<(), HttpError> {
+pub(super) async fn admit(
+    settings: &HttpSettings,
+    request: &Request<Incoming>,
+) -> Result<(), HttpError> {
     if request.method() != Method::POST {
         let text = "405 method not allowed, supported: [POST]";
         return Err(HttpError::new(StatusCode::METHOD_NOT_ALLOWED, 12, text));
     }
-    if settings
-        .auth
-        .as_ref()
-        .is_some_and(|auth| !auth.allows(request.headers()))
+    if let Some(auth) = &settings.auth
+        && !auth.allows(request.headers()).await
     {
         return Err(HttpError::new(
             StatusCode::UNAUTHORIZED,
@@ -237,6 +238,9 @@ pub(super) async fn take(
             .await?;
         items = batch.items;
         batch.client = client_of(&head.extensions);
+        batch.headers = settings
+            .keeps_headers
+            .then(|| request_headers(&head.headers));
         memory
             .process(ingest.deliver(&batch, settings.write_timeout))
             .await

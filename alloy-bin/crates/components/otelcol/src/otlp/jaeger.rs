@@ -32,7 +32,7 @@ pub(super) async fn receive(
             "spans of Jaeger are sent to /api/traces",
         ));
     }
-    admit(settings, &request)?;
+    admit(settings, &request).await?;
     let content_type = request
         .headers()
         .get(header::CONTENT_TYPE)

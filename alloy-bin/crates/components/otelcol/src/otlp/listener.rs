@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use super::reply::Reply;
 use super::settings::Keepalive;
 use alloy_component::{Account, Fault, report};
+use alloy_formats::telemetry::RequestHeaders;
 use alloy_server::internal::refuse_tls;
 use alloy_server::sockets::bind_tcp;
 use alloy_server::{Limits, Listener, Tls, TlsBlock, UNREAD, count_refusal, gives_up, handshake};
@@ -55,6 +56,15 @@ struct Client(IpAddr);
 /// Returns the address of the client that has sent the request.
 pub(super) fn client_of(extensions: &Extensions) -> Option<IpAddr> {
     extensions.get::<Client>().map(|client| client.0)
+}
+
+/// Returns the headers of a request as a message keeps them.
+pub(super) fn request_headers(headers: &http::HeaderMap) -> RequestHeaders {
+    let texts = headers
+        .iter()
+        .map(|(name, value)| (name.as_str(), String::from_utf8_lossy(value.as_bytes())));
+    let texts = Vec::from_iter(texts);
+    RequestHeaders::new(texts.iter().map(|(name, value)| (*name, &**value)))
 }
 
 /// The settings of the connections.

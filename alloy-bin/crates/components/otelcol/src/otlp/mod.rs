@@ -11,6 +11,7 @@
 //! | `reply.rs` | the body of a response, with the trailers that gRPC requires |
 //! | `ingest.rs` | decompresses and checks a message and passes it to the consumers, within a memory limit |
 //! | `exporter.rs` | a log for each signal, and the configuration blocks of exporters |
+//! | `htpasswd.rs` | the users of a file of Apache |
 //! | `auth.rs` | credentials that exporters send and receivers require |
 //! | `storage.rs` | the value that `storage` of a queue refers to |
 //!
@@ -27,6 +28,7 @@ mod auth;
 mod client;
 mod exporter;
 mod grpc;
+mod htpasswd;
 mod http;
 mod ingest;
 mod jaeger;
@@ -39,6 +41,7 @@ mod storage;
 mod zipkin;
 
 pub use alloy_processors::{DebugMetrics, Output};
+pub(crate) use auth::TenantHeader;
 pub use auth::{Handler, sensitive};
 pub(crate) use client::grpc_urls;
 pub use client::{ClientBlock, ClientTls, Common};
@@ -47,6 +50,7 @@ pub use ingest::{Ingest, IngestMetrics, IngestMetrics as Figures};
 pub use listener::Port;
 pub use packets::Packets;
 pub(crate) use receiver::{Protocols, Receiver, ReceiverArguments};
+pub(crate) use settings::ServerTls;
 pub use settings::{GrpcSettings, HttpSettings};
 pub use storage::Storage;
 

@@ -30,6 +30,8 @@ pub struct GrpcSettings {
     pub(super) streams_max: Option<u32>,
     pub(super) tls: Option<TlsBlock>,
     pub(super) auth: Option<Arc<Handler>>,
+    /// True if messages keep the headers of their requests.
+    pub(super) keeps_headers: bool,
     pub(super) keepalive: Keepalive,
 }
 
@@ -62,6 +64,8 @@ pub struct HttpSettings {
     pub(super) cors: Option<Cors>,
     pub(super) tls: Option<TlsBlock>,
     pub(super) auth: Option<Arc<Handler>>,
+    /// True if messages keep the headers of their requests.
+    pub(super) keeps_headers: bool,
 }
 
 /// The keepalive settings of HTTP/2 connections.
@@ -113,6 +117,7 @@ impl GrpcSettings {
             streams_max: body.optional("max_concurrent_streams", Some(STREAMS_MAX)),
             tls: body.block::<ServerTls>("tls").map(|tls| tls.0),
             auth,
+            keeps_headers: body.optional("include_metadata", false),
             keepalive: keepalive.and_then(|block| block.0).unwrap_or_default(),
         }
     }
@@ -163,6 +168,9 @@ impl HttpSettings {
             }
         }
         let idle = body.optional("idle_timeout", Duration::from_secs(60));
+        let idle = body
+            .block("keepalive")
+            .map_or(idle, |IdleTimeout(idle)| idle);
         let head = body.optional("read_header_timeout", Duration::from_secs(60));
         let auth = auth(body);
         HttpSettings {
@@ -179,6 +187,7 @@ impl HttpSettings {
             cors: body.block("cors"),
             tls: body.block::<ServerTls>("tls").map(|tls| tls.0),
             auth,
+            keeps_headers: body.optional("include_metadata", false),
         }
     }
 }
@@ -189,12 +198,6 @@ fn some(time: Duration) -> Duration {
 }
 
 fn endpoint(body: &mut Body<'_>, default: &str) -> String {
-    alloy_config::always(
-        body,
-        "include_metadata",
-        false,
-        "no component here reads the headers of requests, because between a receiver and an exporter is a WAL",
-    );
     let endpoint: String = body.optional("endpoint", default.to_owned());
     if !is_listen_address(&endpoint) {
         body.error_at(
@@ -231,7 +234,17 @@ fn size(body: &mut Body<'_>, name: &str, default: u64) -> usize {
     size as usize
 }
 
-struct ServerTls(TlsBlock);
+/// The block `keepalive` of an HTTP server.
+struct IdleTimeout(Duration);
+
+impl Decode for IdleTimeout {
+    fn decode(body: &mut Body<'_>) -> Self {
+        IdleTimeout(body.optional("idle_timeout", Duration::from_secs(60)))
+    }
+}
+
+/// The block `tls` of a port.
+pub(crate) struct ServerTls(pub(crate) TlsBlock);
 
 impl Decode for ServerTls {
     fn decode(body: &mut Body<'_>) -> Self {

@@ -25,7 +25,7 @@ pub(super) async fn receive(
     request: Request<Incoming>,
     reads_tags: bool,
 ) -> Result<Response<Reply>, HttpError> {
-    admit(settings, &request)?;
+    admit(settings, &request).await?;
     if request.uri().path().contains("/api/v1/") {
         let text =
             "version 1 of Zipkin's API is not supported; let the client send to /api/v2/spans";

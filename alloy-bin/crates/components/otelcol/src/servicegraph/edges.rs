@@ -10,11 +10,13 @@ const EDGE_BYTES: usize = 768;
 /// The memory of a dimension without its texts.
 const DIMENSION_BYTES: usize = 96;
 
-/// The trace, and the span of the client.
+/// The trace, and the span of the client. A message can have several consumers, so the span of one that has a link follows that of the producer.
 pub(super) type Key = (Vec<u8>, Vec<u8>);
+/// The bytes in the ID of a span.
+pub(super) const SPAN_ID_BYTES: usize = 8;
 
 /// A request from one service to another.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub(super) struct Edge {
     pub(super) client: String,
     pub(super) server: String,
@@ -29,6 +31,8 @@ pub(super) struct Edge {
     pub(super) peer: Option<String>,
     /// The side that has sent no span, if that is marked.
     pub(super) virtual_node: &'static str,
+    /// True for a producer that a link has led to. It waits on for further consumers.
+    pub(super) is_linked: bool,
 }
 
 impl Edge {
@@ -120,6 +124,16 @@ impl Edges {
         self.set_bytes(self.bytes + edge.bytes());
         self.waiting.insert(key, (since, edge));
         Pairing::Waiting
+    }
+
+    /// Returns the producer to which the consumer with this key has a link, if it waits.
+    pub(super) fn linked_producer(&mut self, (trace, spans): &Key) -> Option<Edge> {
+        let (span, _) = spans
+            .split_at_checked(SPAN_ID_BYTES)
+            .filter(|(_, own)| !own.is_empty())?;
+        let (_, producer) = self.waiting.get_mut(&(trace.clone(), span.to_vec()))?;
+        producer.is_linked = !producer.client.is_empty();
+        producer.is_linked.then(|| producer.clone())
     }
 
     fn remove(&mut self, key: &Key) -> Option<(Instant, Edge)> {

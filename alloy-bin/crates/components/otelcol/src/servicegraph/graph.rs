@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::edges::{Edge, Edges, Pairing};
+use super::edges::{Edge, Edges, Key, Pairing, SPAN_ID_BYTES};
 use super::settings::Settings;
 use crate::spanmetrics::{
     ArrivalTime, Histogram, LONG_KEYS_BYTES_MAX, Owned, Room, Series, SeriesSize, Start, Table,
@@ -23,6 +23,8 @@ const STORE_FULL: Reason = Reason::lost(
     "Raise `max_items` in the block `store`, or the memory limit (--memory.budget).",
 );
 
+/// The connection of a producer and a consumer.
+const MESSAGING: &str = "messaging_system";
 /// The time after which a series without requests is forgotten.
 const SERIES_AGE_MAX: Duration = Duration::from_secs(15 * 60);
 /// The largest number of pairs of services, with their dimensions.
@@ -39,6 +41,8 @@ pub(crate) struct Graph {
     /// The time of the last message, or of the start.
     sent_ns: u64,
     pub(super) edges: Edges,
+    /// True if a consumer waits for a producer in another trace, which another member may own.
+    pub(crate) has_strays: bool,
     totals: Table,
     failed: Table,
     of_servers: Table,
@@ -71,6 +75,7 @@ impl Graph {
             since_ns,
             sent_ns: since_ns,
             edges,
+            has_strays: false,
             totals,
             failed,
             of_servers,
@@ -104,9 +109,17 @@ impl Graph {
         if !is_client && !matches!(kind, SERVER | CONSUMER) {
             return;
         }
-        let settings = &self.settings;
-        let (start_ns, end_ns) = span.span_times();
-        let duration = end_ns.saturating_sub(start_ns) as f64 / 1e9;
+        if kind == CONSUMER && span.span_links().next().is_some() {
+            for (trace, producer) in span
+                .span_links()
+                .filter(|(_, id)| id.len() == SPAN_ID_BYTES)
+            {
+                self.has_strays |= trace != span.trace_id();
+                let key = (trace.to_vec(), [producer, span.span_id()].concat());
+                self.add_side(key, span, service, now);
+            }
+            return;
+        }
         let id = if is_client {
             span.span_id()
         } else {
@@ -117,9 +130,22 @@ impl Graph {
             span.trace_id().to_vec(),
             if has_id { id.to_vec() } else { Vec::new() },
         );
+        self.add_side(key, span, service, now);
+    }
+
+    /// Adds a span to the request with this key.
+    fn add_side(&mut self, key: Key, span: &OtlpItem<'_, '_>, service: &str, now: Instant) {
+        let (kind, settings) = (span.span_kind(), &self.settings);
+        let is_client = matches!(kind, CLIENT | PRODUCER);
+        let (start_ns, end_ns) = span.span_times();
+        let duration = end_ns.saturating_sub(start_ns) as f64 / 1e9;
+        let producer = self.edges.linked_producer(&key);
         let outcome = self.edges.update(key, settings.edges_max, now, |edge| {
+            producer
+                .into_iter()
+                .for_each(|producer| edge.join(producer));
             edge.connection = if matches!(kind, PRODUCER | CONSUMER) {
-                "messaging_system"
+                MESSAGING
             } else {
                 ""
             };
@@ -165,9 +191,16 @@ impl Graph {
     /// spans.
     pub(crate) fn expire(&mut self) {
         let now = Instant::now();
-        while let Some(((_, id), mut edge)) = self.edges.expire(self.settings.edge_age_max, now) {
-            self.counts.expired += 1;
-            if self.settings.peer_attributes.is_empty() {
+        while let Some((key, mut edge)) = self.edges.expire(self.settings.edge_age_max, now) {
+            // A producer that has come after its consumer expires later.
+            if let Some(producer) = self.edges.linked_producer(&key) {
+                edge.join(producer);
+                self.settle(Pairing::Complete(edge), now);
+                continue;
+            }
+            self.counts.expired += u64::from(!edge.is_linked);
+            // A message may wait in its queue for long, so a missing side says nothing about that service.
+            if self.settings.peer_attributes.is_empty() || edge.connection == MESSAGING {
                 continue;
             }
             edge.connection = "virtual_node";
@@ -181,7 +214,7 @@ impl Graph {
             }
             if side == "server" {
                 edge.server = edge.peer.take().unwrap_or_else(|| "unknown".to_owned());
-            } else if id.is_empty() {
+            } else if key.1.is_empty() {
                 "user".clone_into(&mut edge.client);
             } else {
                 // The client has sent a span that has not arrived.

@@ -18,6 +18,7 @@ const CONNECTIONS: [&str; 4] = ["", "messaging_system", "database", "virtual_nod
 impl Graph {
     /// Removes the requests that belong to other members, and returns them in messages for these.
     pub(crate) fn take_moving(&mut self, owner: &dyn Fn(TraceId) -> Option<usize>) -> Vec<Moving> {
+        self.has_strays = false;
         let mut by_member: BTreeMap<usize, Vec<(Key, Edge)>> = BTreeMap::new();
         let owner = |(trace, _): &Key| owner(TraceId::of(trace));
         for (key, edge) in self.edges.take(|key| owner(key).is_some()) {
@@ -57,7 +58,14 @@ impl Graph {
         let now = Instant::now();
         for (key, moved) in all.ok_or("a request has other fields than expected")? {
             let most = self.settings.edges_max;
-            let outcome = self.edges.update(key, most, now, |edge| edge.join(moved));
+            let producer = self.edges.linked_producer(&key);
+            let join = |edge: &mut Edge| {
+                [moved]
+                    .into_iter()
+                    .chain(producer)
+                    .for_each(|part| edge.join(part))
+            };
+            let outcome = self.edges.update(key, most, now, join);
             self.settle(outcome, now);
         }
         Ok(())
@@ -89,7 +97,7 @@ fn from_json(moved: &Json) -> Option<(Key, Edge)> {
         has_failed: moved["failed"].as_bool()?,
         dimensions: serde_json::from_value(moved["dimensions"].clone()).ok()?,
         peer: moved["peer"].as_str().map(str::to_owned),
-        virtual_node: "",
+        ..Edge::default()
     };
     Some(((id("trace")?, id("span")?), edge))
 }

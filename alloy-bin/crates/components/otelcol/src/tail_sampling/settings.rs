@@ -31,7 +31,13 @@ pub(crate) struct Settings {
 impl Decode for Settings {
     fn decode(body: &mut Body<'_>) -> Self {
         let by_itself = "memory grows and shrinks by itself";
-        alloy_config::ignore_with_warning(body, &[("expected_new_traces_per_sec", by_itself)]);
+        alloy_config::ignore_with_warning(
+            body,
+            &[
+                ("expected_new_traces_per_sec", by_itself),
+                ("num_shards", "it only tunes the threads of Go's program"),
+            ],
+        );
         let wait = body.optional("decision_wait", Duration::from_secs(30));
         if wait.is_zero() {
             body.error_at("decision_wait", "must be above zero");

@@ -463,6 +463,15 @@ impl TraceBuffer {
     /// Repeats sampled traces until the next components take them. Returns false if they still refuse them some time
     /// after `finished`.
     async fn deliver(&self, traces: &OtlpBatch, finished: &CancellationToken) -> bool {
+        for part in crate::tenants::by_tenant(traces) {
+            if !self.deliver_part(&part, finished).await {
+                return false;
+            }
+        }
+        true
+    }
+
+    async fn deliver_part(&self, traces: &OtlpBatch, finished: &CancellationToken) -> bool {
         let (since, mut finished_at) = (Instant::now(), None);
         self.state().waiting = Some((since, None));
         loop {

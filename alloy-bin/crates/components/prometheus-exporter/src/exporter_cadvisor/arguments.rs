@@ -62,15 +62,16 @@ pub(super) enum Raw {
 
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
+        let at_once = "values are read when they are scraped, and not kept";
         ignore_with_warning(
             body,
             &[
+                ("allow_dynamic_housekeeping", at_once),
+                ("housekeeping_interval", at_once),
+                ("max_housekeeping_interval", at_once),
                 ("perf_events_config", "there are no metrics of perf events"),
                 ("resctrl_interval", "there are no metrics of resctrl"),
-                (
-                    "storage_duration",
-                    "values are read when they are scraped, and not kept",
-                ),
+                ("storage_duration", at_once),
             ],
         );
         let stores_labels = body.optional("store_container_labels", true);

@@ -5,7 +5,7 @@ use std::io;
 use super::host::Host;
 use super::{
     disks, ethtool, filesystem, hardware, hwmon, kernel, memory, network, nfs, processes,
-    processors, systemd, tcpstat, textfile, zfs,
+    processors, systemd, tcpstat, textfile, xfs, zfs,
 };
 use crate::selection::Names;
 use alloy_config::Body;
@@ -185,6 +185,10 @@ const COLLECTORS: &[Collector] = &[
         collect: hardware::watchdog,
     },
     Collector {
+        name: "xfs",
+        collect: xfs::xfs,
+    },
+    Collector {
         name: "zfs",
         collect: zfs::zfs,
     },
@@ -209,7 +213,7 @@ const BY_CHOICE: &[Collector] = &[
 /// Other collectors of node_exporter on Linux, which are not available here.
 const ELSEWHERE: &str = "bcache bcachefs btrfs buddyinfo cgroups cpu_vulnerabilities dmmultipath drbd drm infiniband interrupts \
      ipvs ksmd lnstat logind meminfo_numa mountstats network_route nfsd ntp nvmesubsystem pcidevice perf qdisc runit \
-     slabinfo softirqs supervisord swap sysctl wifi xfrm xfs zoneinfo";
+     slabinfo softirqs supervisord swap sysctl wifi xfrm zoneinfo";
 
 /// Selects the collectors that run.
 pub(super) fn decode(body: &mut Body<'_>) -> Vec<&'static Collector> {

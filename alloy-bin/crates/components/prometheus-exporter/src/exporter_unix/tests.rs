@@ -52,7 +52,7 @@ fn the_lists_choose_collectors_as_alloy_does() {
         "set_collectors = [\"uname\"]\nenable_collectors = [\"cpu\"]\ndisable_collectors = [\"cpu\"]",
         &["cpu", "uname"],
     );
-    let fewer = decode(r#"disable_collectors = ["mdadm", "xfs", "systemd"]"#)
+    let fewer = decode(r#"disable_collectors = ["mdadm", "btrfs", "systemd"]"#)
         .expect("what is not here is not missed");
     assert_eq!(fewer.collectors.len(), all - 1);
 }
@@ -69,7 +69,10 @@ fn errors_say_what_to_do() {
         r#"enable_collectors = ["perf"]"#,
         "--collector.disable-defaults --collector.perf",
     );
-    check(r#"set_collectors = ["cpu", "xfs"]"#, "\"xfs\" is not here");
+    check(
+        r#"set_collectors = ["cpu", "btrfs"]"#,
+        "\"btrfs\" is not here",
+    );
     check("vmstat {\nfields = \"(\"\n}", "is not a regular expression");
 }
 

@@ -110,7 +110,7 @@ struct JsonSample {
 
 /// Reads a request in JSON, in which the profiles are base64.
 pub(crate) fn from_json(body: &[u8]) -> Result<Vec<Series>, String> {
-    let request: JsonRequest = serde_json::from_slice(body)
+    let request: JsonRequest = alloy_formats::lenient_json(&String::from_utf8_lossy(body))
         .map_err(|error| format!("the body is no PushRequest in JSON: {error}"))?;
     let sample = |sample: JsonSample| {
         let data = STANDARD

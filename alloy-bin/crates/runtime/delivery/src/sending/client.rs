@@ -221,7 +221,9 @@ impl Client {
                 let why = "a header cannot carry the name of the tenant".to_owned();
                 return Posted::of(Verdict::Split(Rejection::Tenant), why, None, None);
             };
-            request.headers_mut().insert(TENANT, value);
+            request
+                .headers_mut()
+                .insert(self.endpoint.tenant_header(), value);
         }
         let mut work = (!self.endpoint.takes_spans).then(|| Work::begin("deliver"));
         if let Some(work) = &mut work {

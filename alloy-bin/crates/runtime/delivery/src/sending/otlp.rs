@@ -52,10 +52,8 @@ pub(crate) fn prepare(endpoint: &Endpoint, request: &mut Request<Bytes>) {
     if let Some(encoding) = packed.encoding {
         headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static(encoding));
     }
-    headers.insert(
-        header::CONTENT_TYPE,
-        HeaderValue::from_static("application/x-protobuf"),
-    );
+    let protobuf = HeaderValue::from_static("application/x-protobuf");
+    headers.entry(header::CONTENT_TYPE).or_insert(protobuf);
     *request.body_mut() = packed.http;
 }
 

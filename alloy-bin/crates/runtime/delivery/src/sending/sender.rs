@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::aside;
-use super::client::{Client, TENANT};
+use super::client::Client;
 use super::delivery::Delivery;
 use super::endpoint_status::EndpointStatus;
 use super::reader::Reader;
@@ -124,7 +124,8 @@ impl Sender {
     /// Returns the tenant of records that name none.
     pub(crate) fn tenant(&self) -> Option<&str> {
         // The value was made of a text. `HeaderValue::to_str` would refuse all but ASCII.
-        str::from_utf8(self.options.endpoint.headers.get(TENANT)?.as_bytes()).ok()
+        let endpoint = &self.options.endpoint;
+        str::from_utf8(endpoint.headers.get(endpoint.tenant_header())?.as_bytes()).ok()
     }
 
     pub(crate) fn endpoint_status(&self) -> &EndpointStatus {

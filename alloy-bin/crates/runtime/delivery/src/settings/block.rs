@@ -176,6 +176,7 @@ impl EndpointBlock {
                 timeout: self.timeout,
                 dialect: Dialect::Push,
                 takes_spans: false,
+                tenant_header: None,
                 unpack: None,
                 backends: None,
             },

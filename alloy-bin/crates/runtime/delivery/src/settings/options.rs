@@ -54,11 +54,22 @@ pub struct Endpoint {
     /// True if the endpoint receives trace spans. Its requests then create no spans, or each
     /// request would cause the next.
     pub takes_spans: bool,
+    /// The header that names a tenant, if that is not `X-Scope-OrgID`.
+    pub tenant_header: Option<http::HeaderName>,
     /// Completes a request whose record also contains its path and headers. `None`: the record is
     /// the body.
     pub unpack: Option<fn(&mut Request<Bytes>)>,
     /// The backends, if there are several behind one log. Then requests do not go to `url`.
     pub backends: Option<Arc<dyn Backends>>,
+}
+
+impl Endpoint {
+    /// Returns the header that names the tenant that owns the data.
+    pub(crate) fn tenant_header(&self) -> http::HeaderName {
+        self.tenant_header
+            .clone()
+            .unwrap_or(crate::sending::client::TENANT)
+    }
 }
 
 /// Several backends that share the data of one log. Each lane leads to one of them.

@@ -105,6 +105,7 @@ fn options(folder: &Path, receiver: &Receiver) -> Options {
             timeout: Duration::from_secs(10),
             dialect: Dialect::Push,
             takes_spans: false,
+            tenant_header: None,
             unpack: None,
             backends: None,
         },

@@ -1,5 +1,7 @@
 //! The arguments with which components sign their requests.
 
+use std::collections::BTreeMap;
+
 use alloy_config::{Body, Decode, Secret};
 
 /// The region, the service and the keys of signatures.
@@ -26,6 +28,8 @@ pub(super) struct Role {
     pub(super) external_id: Option<String>,
     /// The name of the session in audit logs.
     pub(super) session: Option<String>,
+    /// The tags of the session, which policies can ask for.
+    pub(super) tags: BTreeMap<String, String>,
     /// The region of STS; `None` means that of the signatures.
     pub(super) region: Option<String>,
 }
@@ -33,7 +37,8 @@ pub(super) struct Role {
 /// Decodes a `sigv4` block.
 impl Decode for AwsOptions {
     fn decode(body: &mut Body<'_>) -> Self {
-        let external_id = text(body, "external_id");
+        let (external_id, session) = (text(body, "external_id"), text(body, "session_name"));
+        let tags = body.optional("tags", BTreeMap::new());
         let mut options = AwsOptions::read(body, "aps");
         let service = body.optional("service_name", options.service.clone());
         options.service = if service.is_empty() {
@@ -43,11 +48,19 @@ impl Decode for AwsOptions {
         };
         options.uses_fips = body.optional("use_fips_sts_endpoint", false);
         match &mut options.role {
-            Some(role) => role.external_id = external_id,
-            None if external_id.is_some() => {
-                body.error_at("external_id", "external_id belongs to a role: add role_arn");
+            Some(role) => {
+                (role.external_id, role.session, role.tags) = (external_id, session, tags)
             }
-            None => {}
+            None => {
+                let given = [
+                    ("external_id", external_id.is_some()),
+                    ("session_name", session.is_some()),
+                    ("tags", !tags.is_empty()),
+                ];
+                for (name, _) in given.iter().filter(|(_, is_set)| *is_set) {
+                    body.error_at(name, format!("{name} belongs to a role: add role_arn"));
+                }
+            }
         }
         options
     }
@@ -75,6 +88,7 @@ impl AwsOptions {
                 arn,
                 external_id: None,
                 session: None,
+                tags: BTreeMap::new(),
                 region: None,
             }),
             uses_fips: false,
@@ -90,6 +104,7 @@ impl AwsOptions {
                 arn: text(body, "arn")?,
                 external_id: None,
                 session,
+                tags: BTreeMap::new(),
                 region,
             })
         });

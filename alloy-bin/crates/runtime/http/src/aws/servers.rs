@@ -128,6 +128,15 @@ impl Servers {
             ),
         ];
         form.extend(role.external_id.as_deref().map(|id| ("ExternalId", id)));
+        let names: Vec<[String; 2]> = (1..=role.tags.len())
+            .map(|number| ["Key", "Value"].map(|part| format!("Tags.member.{number}.{part}")))
+            .collect();
+        for ([key_name, value_name], (key, value)) in names.iter().zip(&role.tags) {
+            form.extend([
+                (key_name.as_str(), key.as_str()),
+                (value_name.as_str(), value.as_str()),
+            ]);
+        }
         let mut request = post(url, &form)?;
         let body = request.body().clone();
         sign(&mut request, &body, keys, (region, "sts"), Timestamp::now())?;

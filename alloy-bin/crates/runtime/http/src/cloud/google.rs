@@ -1,22 +1,16 @@
 //! Tokens of Google Cloud by its application default credentials: from a file, or from the metadata server.
 
 use anyhow::Context;
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jiff::Timestamp;
-use rustls::SignatureScheme;
-use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use serde_json::{Value as Json, json};
 
 use super::environment::{text_of, unusable, variable};
 use super::servers::Servers;
-use crate::tls::private_key;
+use crate::assertion::{Algorithm, CLOCK_SKEW_S, JWT_BEARER};
 use alloy_config::{Body, Decode};
 
 /// The lifetime of an assertion and of an impersonated token, which is the longest that Google allows by default.
 const LIFETIME_S: i64 = 3600;
-/// An assertion is dated back by this time, because Google refuses one from its future.
-const CLOCK_SKEW_S: i64 = 10;
 
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Google {
@@ -78,10 +72,7 @@ impl Google {
         let form = match field(file, "type")? {
             "service_account" => {
                 assertion = self.assertion(file, url)?;
-                vec![
-                    ("grant_type", "urn:ietf:params:oauth:grant-type:jwt-bearer"),
-                    ("assertion", &assertion),
-                ]
+                vec![("grant_type", JWT_BEARER), ("assertion", &assertion)]
             }
             "authorized_user" => {
                 let mut form = vec![("grant_type", "refresh_token")];
@@ -102,15 +93,6 @@ impl Google {
 
     /// Returns a JWT that is signed with the key of a service account (RFC 7523).
     fn assertion(&self, file: &Json, audience: &str) -> anyhow::Result<String> {
-        let key = private_key(field(file, "private_key")?.as_bytes()).ok();
-        let signer = key
-            .and_then(|key| any_supported_type(&key).ok())
-            .and_then(|key| key.choose_scheme(&[SignatureScheme::RSA_PKCS1_SHA256]))
-            .ok_or_else(|| unusable("private_key is no RSA key in PEM with at least 2048 bits"))?;
-        let mut header = json!({"alg": "RS256", "typ": "JWT"});
-        if let Ok(id) = field(file, "private_key_id") {
-            header["kid"] = id.into();
-        }
         let issued = Timestamp::now().as_second() - CLOCK_SKEW_S;
         let claims = json!({
             "iss": field(file, "client_email")?,
@@ -119,11 +101,13 @@ impl Google {
             "iat": issued,
             "exp": issued + LIFETIME_S,
         });
-        let text = [header, claims]
-            .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()))
-            .join(".");
-        let signature = URL_SAFE_NO_PAD.encode(signer.sign(text.as_bytes())?);
-        Ok(format!("{text}.{signature}"))
+        let (key, id) = (
+            field(file, "private_key")?,
+            field(file, "private_key_id").unwrap_or_default(),
+        );
+        Algorithm::RS256
+            .sign(key, id, claims)
+            .map_err(|error| unusable(&format!("private_key {error}")))
     }
 
     /// Exchanges the token of a workload (RFC 8693), and then perhaps for that of a service account.

@@ -317,6 +317,49 @@ fn oauth2(tokens: &Server, more: &str) -> HttpClient {
 }
 
 #[tokio::test]
+async fn an_assertion_is_signed_and_the_key_is_not_sent() {
+    use aws_lc_rs::encoding::AsDer as _;
+    use aws_lc_rs::signature::{KeyPair as _, RSA_PKCS1_2048_8192_SHA384, UnparsedPublicKey};
+    use base64::Engine as _;
+    use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+
+    let (tokens, server) = (Server::start(None).await, Server::start(None).await);
+    let key = aws_lc_rs::rsa::KeyPair::generate(aws_lc_rs::rsa::KeySize::Rsa2048).unwrap();
+    let pem = STANDARD.encode(key.as_der().unwrap().as_ref());
+    let pem = format!("-----BEGIN PRIVATE KEY-----\n  {pem}\n  -----END PRIVATE KEY-----\n");
+    let more = format!(
+        "grant_type = {:?}\nclient_certificate_key = {pem:?}\nclient_certificate_key_id = \"k\"\n\
+         signature_algorithm = \"RS384\"\naudience = \"store\"\nclaims = {{ n = [1] }}",
+        crate::assertion::JWT_BEARER
+    );
+    tokens.json(200, r#"{"access_token": "t1"}"#);
+    assert_eq!(
+        get(&oauth2(&tokens, &more), &server.http()).await,
+        Ok(StatusCode::OK)
+    );
+    assert_eq!(server.last().header("authorization"), "Bearer t1");
+    let form = tokens.last().body;
+    let grant = "grant_type=urn%3Aietf%3Aparams%3Aoauth%3Agrant-type%3Ajwt-bearer&assertion=";
+    let assertion = form
+        .strip_prefix(grant)
+        .and_then(|rest| rest.strip_suffix("&scope=r%20w&x=1%202"));
+    let (text, signature) = assertion.expect(&form).rsplit_once('.').unwrap();
+    let decoded = |part: &str| URL_SAFE_NO_PAD.decode(part).unwrap();
+    let public = UnparsedPublicKey::new(&RSA_PKCS1_2048_8192_SHA384, key.public_key().as_ref());
+    public.verify(text.as_bytes(), &decoded(signature)).unwrap();
+    let parts: Vec<serde_json::Value> = text
+        .split('.')
+        .map(|part| serde_json::from_slice(&decoded(part)).unwrap())
+        .collect();
+    assert_eq!(
+        parts[0],
+        serde_json::json!({"alg": "RS384", "kid": "k", "typ": "JWT"})
+    );
+    let claims = ["iss", "sub", "aud", "scope", "n"].map(|name| parts[1][name].to_string());
+    assert_eq!(claims.join(" "), r#""me+1" "me+1" "store" "r w" [1]"#);
+}
+
+#[tokio::test]
 async fn a_token_is_fetched_once_and_again_when_it_expires() {
     let (tokens, server) = (Server::start(None).await, Server::start(None).await);
     let client = oauth2(&tokens, "");

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::pace::{INTERVAL_MIN, Pace};
 use crate::MetadataAudience;
+use crate::policy::CustomBuckets;
 use crate::{
     Common, Compression, LabelPolicy, Limits, NamePolicy, Policy, SeriesRules, Settings,
     TimestampPolicy,
@@ -41,7 +42,13 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 impl Decode for Options {
     fn decode(body: &mut Body<'_>) -> Self {
         for name in UNSUPPORTED_FLAGS {
-            only(body, name, &false);
+            let why = "the agent adds no labels or samples to a page; leave it out";
+            alloy_config::only(
+                body,
+                name,
+                false,
+                &format!("{name} is known to Alloy but not supported here: {why}"),
+            );
         }
         alloy_config::ignore_with_warning(
             body,
@@ -171,23 +178,10 @@ impl Options {
 }
 
 /// Features of Alloy that this agent does not support; the configuration may only switch them off.
-const UNSUPPORTED_FLAGS: [&str; 3] = [
-    "convert_classic_histograms_to_nhcb",
+const UNSUPPORTED_FLAGS: [&str; 2] = [
     "enable_type_and_unit_labels",
     "start_timestamp_zero_ingestion",
 ];
-
-/// Accepts only the default value of an argument.
-fn only<T: FromValue + PartialEq + Clone>(body: &mut Body<'_>, name: &str, default: &T) {
-    let said = body.optional(name, default.clone());
-    body.is_refused();
-    if said != *default {
-        body.error_at(
-            name,
-            format!("{name} is known to Alloy but not supported here"),
-        );
-    }
-}
 
 /// The protocols to ask for, the best first. Native histograms exist in one format only.
 fn protocols(body: &mut Body<'_>, wants_protobuf: bool, histograms: Histograms) -> Vec<Protocol> {
@@ -268,6 +262,14 @@ fn policy(body: &mut Body<'_>, wants_protobuf: bool) -> Policy {
             (false, _) => Histograms::Classic,
             (true, false) => Histograms::Native,
             (true, true) => Histograms::Both,
+        },
+        custom_buckets: match (
+            body.optional("convert_classic_histograms_to_nhcb", false),
+            classic,
+        ) {
+            (false, _) => CustomBuckets::Never,
+            (true, false) => CustomBuckets::Instead,
+            (true, true) => CustomBuckets::Beside,
         },
         audience: match body.optional("honor_metadata", None) {
             None => MetadataAudience::Otlp,

@@ -13,6 +13,7 @@ const OPTIONS: PrometheusOptions = PrometheusOptions {
     suffixes: false,
     resource_labels: false,
     keep_identifying: false,
+    custom_buckets: false,
 };
 
 /// Each kind of metric: its field, the fields of a point that counts three, and the series with that count.

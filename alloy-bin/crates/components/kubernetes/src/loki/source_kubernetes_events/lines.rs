@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::json;
 
+use alloy_formats::logfmt::needs_quotes;
 use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream};
 use alloy_kube_client::{Meta, Object};
 
@@ -33,6 +34,7 @@ pub(super) struct Event {
     message: String,
     last_timestamp: Option<String>,
     event_time: Option<String>,
+    series: Option<Series>,
     /// A copy of the object's version, because the watcher removes the version from the metadata.
     #[serde(skip)]
     version: String,
@@ -53,6 +55,13 @@ struct Involved {
 struct Source {
     component: String,
     host: String,
+}
+
+/// The repetitions of an event.
+#[derive(Debug, PartialEq, Deserialize, Default)]
+#[serde(rename_all = "camelCase", default)]
+struct Series {
+    last_observed_time: Option<String>,
 }
 
 impl Object for Event {
@@ -106,12 +115,14 @@ pub(super) fn batch<'e>(
 impl Event {
     /// Returns the time of the last occurrence.
     pub(super) fn time_ns(&self) -> i64 {
-        let Event {
-            last_timestamp,
-            event_time,
-            ..
-        } = self;
-        let times = [last_timestamp, event_time].into_iter().flatten();
+        let observed = self
+            .series
+            .as_ref()
+            .map(|series| &series.last_observed_time);
+        let times = observed
+            .into_iter()
+            .chain([&self.last_timestamp, &self.event_time])
+            .flatten();
         let parsed = times
             .filter_map(|time| time.parse::<jiff::Timestamp>().ok())
             .next();
@@ -151,9 +162,11 @@ impl Event {
             fields.insert("msg", json!(message));
             return serde_json::to_string(&fields).expect("text is always JSON");
         }
-        let mut line: String = texts
-            .map(|(name, value)| format!("{name}={value} "))
-            .collect();
+        let pair = |(name, value): (&str, &String)| match needs_quotes(value) {
+            true => format!("{name}={} ", json!(value)),
+            false => format!("{name}={value} "),
+        };
+        let mut line: String = texts.map(pair).collect();
         if count != 0 {
             line.push_str(&format!("count={count} "));
         }
@@ -167,6 +180,18 @@ impl Event {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_repeated_event_has_its_last_time_and_free_text_gets_quotes() {
+        let text = r#"{"reason": "Back off", "action": "a=b", "eventTime": "2023-11-14T20:00:00.000000Z",
+            "series": {"count": 9, "lastObservedTime": "2023-11-14T22:13:20.000000Z"}}"#;
+        let event: Event = serde_json::from_str(text).unwrap();
+        assert_eq!(event.time_ns(), 1_700_000_000_000_000_000);
+        assert_eq!(
+            event.line(false),
+            r#"action="a=b" reason="Back off" msg="" "#
+        );
+    }
 
     #[test]
     fn an_event_is_written_as_in_alloy() {

@@ -56,7 +56,19 @@ impl<M: Monitors> Decode for Arguments<M> {
                 Role::Endpoints
             });
             allows_files = body.optional("allow_arbitrary_file_access", false);
+        } else {
+            alloy_config::ignore_with_warning(
+                body,
+                &[(
+                    "kubernetes_role",
+                    "as in Alloy, only service monitors use it",
+                )],
+            );
         }
+        body.unsupported(
+            &["scrape_class"],
+            "put its settings into the monitors, and its relabel_rule blocks into rule blocks",
+        );
         let selector: Option<Selector> = body.block("selector");
         let defaults = body.block_or_empty("scrape", Defaults::decode);
         let (clustering, sums) = alloy_sums::internal::Arguments::read(body, defaults.interval);
@@ -95,7 +107,6 @@ impl Decode for Selector {
 impl Decode for Defaults {
     fn decode(body: &mut Body<'_>) -> Self {
         for name in [
-            "convert_classic_histograms_to_nhcb",
             "enable_type_and_unit_labels",
             "start_timestamp_zero_ingestion",
         ] {
@@ -107,7 +118,11 @@ impl Decode for Defaults {
             }
         }
         let mut others = Map::new();
-        for name in ["scrape_native_histograms", "scrape_classic_histograms"] {
+        for name in [
+            "scrape_native_histograms",
+            "scrape_classic_histograms",
+            "convert_classic_histograms_to_nhcb",
+        ] {
             others.insert(name.to_owned(), body.optional(name, false).into());
         }
         if let Some(honors) = body.optional::<Option<bool>>("honor_metadata", None) {

@@ -292,10 +292,10 @@ pub(super) fn relabelings(endpoint: &mut Fields, name: &str) -> Result<Vec<Json>
             ("replacement", "replacement"),
         ];
         fields.pass(&mut config, &names);
-        // Empty values count as missing, except for the separator and the replacement.
+        // Empty values count as missing, except for the separator, the expression and the replacement.
         let is_empty = |value: &Json| *value == "" || *value == 0 || *value == json!([]);
         config.retain(|name, value| {
-            ["separator", "replacement"].contains(&name.as_str()) || !is_empty(value)
+            ["separator", "regex", "replacement"].contains(&name.as_str()) || !is_empty(value)
         });
         if let Some(action) = fields
             .read::<String>("action")?

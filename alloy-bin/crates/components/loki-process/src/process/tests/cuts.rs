@@ -48,10 +48,11 @@ const BEFORE_ONE: &str = r#"
 "#;
 
 /// Each stage with arguments that fit the lines. `;` stands for a new line.
-const STAGES: [(&str, &str); 26] = [
+const STAGES: [(&str, &str); 27] = [
     ("cri", ""),
     ("decolorize", ""),
     ("docker", ""),
+    ("split_json", ""),
     ("drop", r#"expression = "noise""#),
     (
         "json",

@@ -16,7 +16,7 @@ const USUAL: &str = "level=info at=1700000000 hello";
 /// Each stage with arguments that find something in the line, and a replacement in its arguments or in the line after
 /// which they do not.
 #[rustfmt::skip]
-const SEARCHING: [(&str, &str, &str, [&str; 2]); 24] = [
+const SEARCHING: [(&str, &str, &str, [&str; 2]); 25] = [
     ("cri", "", CRI, ["stdout", "out"]),
     ("docker", "", DOCKER, ["\"log\"", "\"text\""]),
     ("drop", r#"expression = "hel+o""#, USUAL, ["hel+o", "bye"]),
@@ -35,6 +35,7 @@ const SEARCHING: [(&str, &str, &str, [&str; 2]); 24] = [
     ("pattern", r#"pattern = "<a> at=<b>""#, USUAL, ["at=<", "to=<"]),
     ("regex", r#"expression = "(?P<a>hel+o)""#, USUAL, ["hel+o", "bye"]),
     ("replace", r#"expression = "(hel+o)";replace = "a""#, USUAL, ["hel+o", "bye"]),
+    ("split_json", "", "[1]", ["[", "("]),
     ("structured_metadata", r#"values = {l = "level"}"#, USUAL, ["\"level\"", "\"levl\""]),
     ("structured_metadata", r#"regex = "^lev""#, USUAL, ["^lev", "^no"]),
     ("structured_metadata_drop", r#"values = ["trace"]"#, USUAL, ["trace", "span"]),

@@ -68,6 +68,7 @@ fn exporter(
         parse_url(&url).expect("a URL")
     };
     let destination = Destination {
+        is_json: false,
         client: &blocks.client,
         urls: Signal::ALL.map(url),
         dialect,
