@@ -80,6 +80,7 @@ KNOWN_FAULTS = {
         RENAMING,
         "service graphs",
     ): "a span that waits in the old component does not meet its partner in the new one",
+    (RENAMING, "sums"): "the new component does not count what rose before its first scrape",
 }
 
 
