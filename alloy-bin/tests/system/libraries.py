@@ -186,7 +186,7 @@ def run_faults() -> None:
     fill(others)
     os.truncate(others, others.stat().st_size - 65536)
     start("d")
-    wait_until("the log of d refuses rows", lambda: "the log is full" in MEMBERS["d"].said())
+    wait_until("d names its full disk", lambda: "No space left on device" in MEMBERS["d"].said())
     check("the disk of d is full")
     others.unlink()
     wait_until("d delivers again", lambda: status("d", "stored"))
