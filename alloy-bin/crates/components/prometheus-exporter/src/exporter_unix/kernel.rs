@@ -141,7 +141,7 @@ pub(super) fn selinux(host: &Host, page: &mut Page) -> io::Result<()> {
 }
 
 pub(super) fn time(host: &Host, page: &mut Page) -> io::Result<()> {
-    let now = jiff::Zoned::now();
+    let now = jiff::ZonedDateTime::now();
     let zone = now.time_zone().to_offset_info(now.timestamp());
     gauge("node_time_seconds", "The machine's clock, as Unix time.").put(
         page,

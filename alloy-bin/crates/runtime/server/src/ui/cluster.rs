@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::State as Extract;
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::super::problems;
 use super::super::routes::State;
@@ -134,7 +134,7 @@ pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
 }
 
 /// Renders a member's part in a staged rollout.
-fn rollout(status: &Status) -> Markup {
+fn rollout(status: &Status) -> Html {
     let (words, class) = match status.stage {
         Stage::Observing | Stage::Waiting => ("waits to load", "warn"),
         Stage::Trying => ("tries", "warn"),

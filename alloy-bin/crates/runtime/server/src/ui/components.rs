@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::{Path, Query, State as Extract};
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -118,18 +118,18 @@ pub(super) async fn details(
     framed(&state, "/components", &id, &body)
 }
 
-fn link(id: &str) -> Markup {
+fn link(id: &str) -> Html {
     html! { a .mono href={ "/component/" (path_of(id)) } { (id) } }
 }
 
-fn health(component: &Component) -> Markup {
+fn health(component: &Component) -> Html {
     match &component.trouble {
         Some(trouble) => html! { (state_word("unhealthy", "bad")) br; span .faint { (trouble) } },
         None => state_word("healthy", "good"),
     }
 }
 
-fn listing(arguments: &[Value]) -> Markup {
+fn listing(arguments: &[Value]) -> Html {
     html! { @if arguments.is_empty() { p .faint { "none" } } @else { pre .mono tabindex="0" { (lines(arguments, 0)) } } }
 }
 

@@ -1,6 +1,6 @@
 //! SVG drawings: bars, and lines over time. Each has a text alternative for screen readers.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use alloy_http::escape;
 
@@ -9,7 +9,7 @@ const ROW: usize = 26;
 const NAME: usize = 130;
 
 /// Draws a bar for each name with its number of `what`, and a mark for the number in an even distribution.
-pub(super) fn bars(what: &str, rows: &[(String, usize, f64)]) -> Markup {
+pub(super) fn bars(what: &str, rows: &[(String, usize, f64)]) -> Html {
     let most = rows
         .iter()
         .map(|(_, keys, even)| (*keys as f64).max(*even))
@@ -41,7 +41,7 @@ pub(super) fn path_of(id: &str) -> String {
 }
 
 /// Draws a value over time, the newest point at the right.
-pub(super) fn line(points: &[f64], description: &str) -> Markup {
+pub(super) fn line(points: &[f64], description: &str) -> Html {
     const HEIGHT: f64 = 36.0;
     const LENGTH: f64 = 240.0;
     let most = points.iter().copied().fold(1.0, f64::max);

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::super::components::Component;
 use super::drawing::{path_of, shortened};
@@ -19,7 +19,7 @@ const FITTED_WIDTH_MAX: usize = 7 * STEP.0;
 type Edge = (String, String);
 
 /// Draws the components in columns, so that data flows from left to right.
-pub(super) fn graph(components: &[Component], accounts: &[Account]) -> Markup {
+pub(super) fn graph(components: &[Component], accounts: &[Account]) -> Html {
     let accounts: BTreeMap<&str, &Account> = accounts
         .iter()
         .map(|account| (&**account.id(), account))
@@ -80,7 +80,7 @@ pub(super) fn graph(components: &[Component], accounts: &[Account]) -> Markup {
     }
 }
 
-fn edge(from: (usize, usize), to: (usize, usize), rate: Option<f64>) -> Markup {
+fn edge(from: (usize, usize), to: (usize, usize), rate: Option<f64>) -> Html {
     let (x1, y1, x2, y2) = (from.0 + BOX.0, from.1 + BOX.1 / 2, to.0, to.1 + BOX.1 / 2);
     let bend = (STEP.0 - BOX.0) / 2;
     // The label stays in the first gap between two columns, where no component hides it.
@@ -95,7 +95,7 @@ fn edge(from: (usize, usize), to: (usize, usize), rate: Option<f64>) -> Markup {
     }
 }
 
-fn node(component: &Component, account: Option<&Account>, (x, y): (usize, usize)) -> Markup {
+fn node(component: &Component, account: Option<&Account>, (x, y): (usize, usize)) -> Html {
     let problems = account.map(Account::problems).unwrap_or_default();
     let losses = || {
         problems

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::extract::State as Extract;
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::super::internal::Progress;
 use super::super::problems::{self, page_of};
@@ -104,7 +104,7 @@ pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
 }
 
 /// Renders the items of each sink on each member.
-fn deliveries(members: &BTreeMap<String, Progress>) -> Markup {
+fn deliveries(members: &BTreeMap<String, Progress>) -> Html {
     let mut rows = Vec::new();
     for (name, member) in members {
         rows.extend(member.sinks.iter().map(|sink| (sink, name)));
@@ -142,7 +142,7 @@ const REJECTED: [&str; 3] = [
     "alloy_otelcol_exporter_rejected_items_total",
 ];
 
-fn count(number: f64, unit: &str) -> Markup {
+fn count(number: f64, unit: &str) -> Html {
     html! { @if number > 0.0 { (state_word(&format!("{number} {unit}"), "bad")) } @else { "nothing" } }
 }
 

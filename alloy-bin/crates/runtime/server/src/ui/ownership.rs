@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use axum::extract::{Path, Query, State as Extract};
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::super::routes::State;
@@ -92,7 +92,7 @@ pub(super) async fn page(
     framed(&state, "/ownership", "Ownership", &body)
 }
 
-fn choices<'a>(chosen: &str, all: impl Iterator<Item = &'a String>) -> Markup {
+fn choices<'a>(chosen: &str, all: impl Iterator<Item = &'a String>) -> Html {
     html! {
         option value="" { "all" }
         @for choice in all {
@@ -101,7 +101,7 @@ fn choices<'a>(chosen: &str, all: impl Iterator<Item = &'a String>) -> Markup {
     }
 }
 
-fn row(KeyFacts { owned, fact }: &KeyFacts) -> Markup {
+fn row(KeyFacts { owned, fact }: &KeyFacts) -> Html {
     html! {
         tr {
             td .name { a href={ "/ownership/" (owned.key) } { (owned.name) } }
@@ -116,7 +116,7 @@ fn row(KeyFacts { owned, fact }: &KeyFacts) -> Markup {
     }
 }
 
-fn health(here: &str, fact: Option<&Fact>) -> Markup {
+fn health(here: &str, fact: Option<&Fact>) -> Html {
     match fact {
         Some(Fact {
             error: Some(error), ..

@@ -6,7 +6,7 @@ use axum::Router;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 use super::super::routes::State;
 use super::{cluster, components, logs, ownership, series, tail, targets};
@@ -73,7 +73,7 @@ fn asset(kind: &'static str, text: &'static str) -> Response {
 }
 
 /// Renders a page; `path` is its entry in the menu.
-pub(super) fn framed(state: &State, path: &str, title: &str, body: &Markup) -> Response {
+pub(super) fn framed(state: &State, path: &str, title: &str, body: &Html) -> Response {
     let me = state.ownership.me();
     let page = html! {
         (DOCTYPE)
@@ -127,12 +127,12 @@ pub(super) fn nothing(state: &State, path: &str, what: &str) -> Response {
 }
 
 /// Renders a number with its name.
-pub(super) fn tile(number: &str, name: &str, class: &str) -> Markup {
+pub(super) fn tile(number: &str, name: &str, class: &str) -> Html {
     html! { li { b class=(class) { (number) } span { (name) } } }
 }
 
 /// Renders a state as a word, because a colour alone is not readable for everybody.
-pub(super) fn state_word(word: &str, class: &str) -> Markup {
+pub(super) fn state_word(word: &str, class: &str) -> Html {
     html! { span class={ "state " (class) } { (word) } }
 }
 

@@ -1,6 +1,6 @@
 //! Lists of problems, and the balance of a component.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::super::problems::{Finding, Findings, Problem};
 use super::page::state_word;
@@ -13,7 +13,7 @@ pub(super) fn of_cluster(
         problems,
         ..
     }: &Findings,
-) -> Markup {
+) -> Html {
     html! {
         @if problems.iter().all(|finding| finding.problem.severity == "notice") {
             p { (state_word("Nothing is wrong", "good")) }
@@ -25,7 +25,7 @@ pub(super) fn of_cluster(
 }
 
 /// Renders the titles of a component's problems on all members.
-pub(super) fn titles_of(findings: &Findings, id: &str) -> Markup {
+pub(super) fn titles_of(findings: &Findings, id: &str) -> Html {
     let all = findings.problems.iter();
     let own = all.filter(|finding| finding.problem.component.as_deref() == Some(id));
     html! {
@@ -37,7 +37,7 @@ pub(super) fn titles_of(findings: &Findings, id: &str) -> Markup {
 }
 
 /// Renders the problems in the accounts of this member.
-pub(super) fn of_accounts<'a>(accounts: impl IntoIterator<Item = &'a Account>) -> Markup {
+pub(super) fn of_accounts<'a>(accounts: impl IntoIterator<Item = &'a Account>) -> Html {
     let problems: Vec<_> = accounts.into_iter().flat_map(Account::problems).collect();
     html! {
         @if !problems.is_empty() {
@@ -72,7 +72,7 @@ fn entry(
         ..
     }: &Problem,
     members: &str,
-) -> Markup {
+) -> Html {
     let class = class_of(severity);
     html! {
         li .(class) {
@@ -86,7 +86,7 @@ fn entry(
 }
 
 /// Renders the items of a component since its start. Renders nothing for a component that has none.
-pub(super) fn balance(account: &Account) -> Markup {
+pub(super) fn balance(account: &Account) -> Html {
     let Balance {
         received,
         added,

@@ -1,6 +1,6 @@
 //! The effect of each rule on targets: a part of `/component/ID`, and of the page of a target.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::super::problems::page_of;
 use super::super::routes::State;
@@ -16,9 +16,9 @@ const ROWS: usize = 100;
 
 /// Renders the targets of the component that match the search, the dropped ones first. Renders
 /// nothing for a component that does not relabel targets.
-pub(super) fn list(state: &State, id: &str, search: &str) -> Markup {
+pub(super) fn list(state: &State, id: &str, search: &str) -> Html {
     let Some((targets, rules)) = state.components.relabeled(id) else {
-        return Markup::default();
+        return Html::default();
     };
     let words = words_of(search);
     let (mut dropped, mut kept) = (Vec::new(), Vec::new());
@@ -56,10 +56,10 @@ pub(super) fn list(state: &State, id: &str, search: &str) -> Markup {
 }
 
 /// Renders the labels that discovery has found for a target, and what each rule has done to them.
-pub(super) fn of_target(state: &State, owned: &Owned) -> Markup {
+pub(super) fn of_target(state: &State, owned: &Owned) -> Html {
     let key = u64::from_str_radix(&owned.key, 16).ok();
     let Some(given) = key.and_then(|key| state.components.target(&owned.component, key)) else {
-        return Markup::default();
+        return Html::default();
     };
     let (mut labels, mut stages) = (given.target().0, Vec::new());
     // Each component comes after those that it refers to, so this goes from the scrape back to the discovery.
@@ -106,7 +106,7 @@ fn gives(rules: &Rules, input: &Pairs<'_>, output: &Labels) -> bool {
             .all(|(name, value)| output.get(&**name).is_some_and(|one| **one == **value))
 }
 
-fn row(labels: &Labels, Explained { steps, result }: &Explained) -> Markup {
+fn row(labels: &Labels, Explained { steps, result }: &Explained) -> Html {
     let name = labels
         .get("__address__")
         .map_or("(no address)", String::as_str);
@@ -135,7 +135,7 @@ fn effect(
         drops,
         ..
     }: &Step,
-) -> Markup {
+) -> Html {
     html! {
         span .mono .faint { (rule) }
         @for (name, before, after) in changes {

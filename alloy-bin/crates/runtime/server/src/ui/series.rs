@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::{Query, State as Extract};
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::super::routes::State;
@@ -51,7 +51,7 @@ pub(super) async fn page(
     framed(&state, "/targets", "Largest metrics and labels", &body)
 }
 
-fn metrics(found: &Largest) -> Markup {
+fn metrics(found: &Largest) -> Html {
     let has_sums = found.series_sent.is_some();
     html! {
         h2 { "Metrics" }
@@ -74,7 +74,7 @@ fn metrics(found: &Largest) -> Markup {
     }
 }
 
-fn table(name: &str, counted: &str, rows: &[(String, usize)]) -> Markup {
+fn table(name: &str, counted: &str, rows: &[(String, usize)]) -> Html {
     html! {
         h2 { (name) "s" }
         div .scroll tabindex="0" role="region" aria-label={ (name) "s" } {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::extract::{Query, State as Extract};
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::super::problems::page_of;
@@ -112,7 +112,7 @@ fn place(counts: &Counts, samples: u64) -> impl Ord + use<> {
 }
 
 /// Renders the jobs that fail, and then the largest.
-fn jobs(targets: &[Target]) -> Markup {
+fn jobs(targets: &[Target]) -> Html {
     let mut by_job: BTreeMap<_, Vec<&Target>> = BTreeMap::new();
     for target in targets {
         if let Some((_, job)) = target.labels.iter().find(|(name, _)| name == "job") {
@@ -161,7 +161,7 @@ fn row(
         labels,
         health,
     }: &Target,
-) -> Markup {
+) -> Html {
     let fact = fact.as_ref();
     html! {
         tr {
@@ -180,7 +180,7 @@ fn row(
 }
 
 /// Renders the state as a word.
-fn shown(health: Health) -> Markup {
+fn shown(health: Health) -> Html {
     let class = match health {
         Health::Down => "bad",
         Health::Unknown => "warn",
@@ -190,7 +190,7 @@ fn shown(health: Health) -> Markup {
 }
 
 /// Renders labels as `name="value"`.
-pub(super) fn labels_of(labels: &[(String, String)]) -> Markup {
+pub(super) fn labels_of(labels: &[(String, String)]) -> Html {
     html! { @for (name, value) in labels { span { (name) "=" (format!("{:?}", shown_label(name, value))) } " " } }
 }
 
