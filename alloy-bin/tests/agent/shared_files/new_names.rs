@@ -54,16 +54,6 @@ async fn renamed_components_continue_after_an_outage_and_a_restart_and_a_second_
     cluster.start_again([1, 2, 0]).await;
     wait_for_files(&mut cluster, "all", FILES).await;
     cluster.write_and_check().await;
-    // Until its successor has saved them, the positions of a removed component are free for any new one.
-    let are_taken = |cluster: &Cluster| {
-        let mark = |name| format!("{name}/loki.source.file.reloaded/replaced");
-        NAMES
-            .iter()
-            .all(|name| cluster.folder.path().join(mark(name)).exists())
-    };
-    cluster
-        .until("the old positions are marked", are_taken)
-        .await;
 
     for member in 0..NAMES.len() {
         cluster.edit(member, |text| {

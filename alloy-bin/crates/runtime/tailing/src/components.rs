@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, SystemTime};
 
 use alloy_component::Removal;
+use alloy_ownership::internal::lock;
 
 /// The interval at which a new component checks whether the removed ones have stopped.
 const STOP_POLL: Duration = Duration::from_millis(20);
@@ -17,7 +18,12 @@ type List = BTreeMap<PathBuf, Vec<Weak<State>>>;
 
 /// The list of one agent.
 #[derive(Debug, Default)]
-pub(super) struct Components(Mutex<List>);
+pub(super) struct Components {
+    list: Mutex<List>,
+    /// The times at which components have taken the positions in these folders of removed ones. The mark in such a folder
+    /// follows only when the positions are saved again.
+    taken: Mutex<BTreeMap<PathBuf, SystemTime>>,
+}
 
 /// The entry of one component, which is listed as long as this value lives.
 pub(super) struct Component {
@@ -46,9 +52,26 @@ impl Components {
         states.filter_map(Weak::upgrade).any(is_there)
     }
 
+    /// Notes that a component goes on from the positions in this folder.
+    pub(super) fn note_taken(&self, folder: &Path) {
+        let mut taken = lock(&self.taken);
+        taken
+            .entry(folder.to_owned())
+            .or_insert_with(SystemTime::now);
+    }
+
+    pub(super) fn taken_at(&self, folder: &Path) -> Option<SystemTime> {
+        lock(&self.taken).get(folder).copied()
+    }
+
+    /// Forgets that the positions in this folder were taken, because it has the mark or its component runs again.
+    pub(super) fn forget_taken(&self, folder: &Path) {
+        lock(&self.taken).remove(folder);
+    }
+
     /// The list is never left half changed, so a poisoned lock does no harm.
     fn lock(&self) -> MutexGuard<'_, List> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.list.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -217,7 +217,7 @@ struct Driver {
     /// The folders of the predecessors that are marked after the next save.
     replaced: BTreeSet<PathBuf>,
     /// The folders of the predecessors with shared files that are marked once their states are saved here.
-    replaced_shared: Vec<PathBuf>,
+    replaced_shared: Arc<std::sync::Mutex<Vec<PathBuf>>>,
     tries: Tries,
     bookmarks: Bookmarks,
     /// True if there were bookmarks, but they cannot be read.
@@ -292,7 +292,7 @@ impl Driver {
             predecessors,
             inherited: BTreeSet::new(),
             replaced: BTreeSet::new(),
-            replaced_shared: Vec::new(),
+            replaced_shared: Arc::default(),
             tries: Tries::default(),
             bookmarks,
             are_bookmarks_lost: lost.is_some(),

@@ -61,9 +61,11 @@ pub(super) struct Inheritance {
 
 impl Predecessors {
     /// Returns true if the component with this folder has no positions, or another one has gone on from them. Blocks.
-    pub(super) fn are_needed(folder: &Path, sharing: Sharing) -> bool {
+    pub(super) fn are_needed(components: &Components, folder: &Path, sharing: Sharing) -> bool {
         let has_states = sharing == Sharing::Clustered && FormerStates::file(folder).exists();
-        let is_needed = !Bookmarks::exist(folder) && !has_states || replaced_at(folder).is_some();
+        let is_needed =
+            !Bookmarks::exist(folder) && !has_states || taken_at(components, folder).is_some();
+        components.forget_taken(folder);
         // The file is missing in most cases. If it cannot be removed, the next save makes it outdated.
         let _ = fs::remove_file(folder.join(REPLACED));
         is_needed
@@ -76,8 +78,9 @@ impl Predecessors {
             find_folders(root, DEPTH_MAX, &mut folders);
         }
         // Components of one configuration all have the same predecessors, whichever of them is first to mark one.
-        let is_taken =
-            |folder: &Path| replaced_at(folder).is_some_and(|at| at <= component.built());
+        let is_taken = |folder: &Path| {
+            taken_at(component.all(), folder).is_some_and(|at| at <= component.built())
+        };
         folders.retain(|folder| !component.all().exists(folder) && !is_taken(folder));
         let dated = |folder: PathBuf| Some((written_at(&folder)?, folder));
         let mut folders: Vec<_> = folders.into_iter().filter_map(dated).collect();
@@ -186,11 +189,12 @@ pub(super) fn mark_replaced(components: &Components, folder: &Path) {
     if components.exists(folder) || replaced_at(folder).is_some() {
         return;
     }
-    // The time is set, because that of the kernel is coarse.
-    let marked = fs::File::create(folder.join(REPLACED))
-        .and_then(|file| file.set_modified(SystemTime::now()));
-    if let Err(error) = marked {
-        tracing::warn!(folder = %folder.display(), %error, "cannot mark the positions of a removed component as taken over");
+    let at = taken_at(components, folder).unwrap_or_else(SystemTime::now);
+    match fs::File::create(folder.join(REPLACED)).and_then(|file| file.set_modified(at)) {
+        Ok(()) => components.forget_taken(folder),
+        Err(error) => {
+            tracing::warn!(folder = %folder.display(), %error, "cannot mark the positions of a removed component as taken over");
+        }
     }
 }
 
@@ -230,8 +234,16 @@ pub(super) fn is_behind(one: &Position, other: &Position) -> bool {
     }
 }
 
-/// Returns the time at which another component went on from the positions in the folder. A mark does not count if
-/// positions were written after it, as by a release that does not know it.
+/// Returns the time at which another component went on from the positions in the folder, also if it is not marked yet.
+fn taken_at(components: &Components, folder: &Path) -> Option<SystemTime> {
+    // The note is forgotten after the mark is written, so it is looked at first.
+    let noted = components.taken_at(folder);
+    let is_current = |noted: &SystemTime| written_at(folder).is_some_and(|at| at <= *noted);
+    noted.filter(is_current).or_else(|| replaced_at(folder))
+}
+
+/// Returns the time of the folder's mark. It does not count if positions were written after it, as by a release that does
+/// not know it.
 fn replaced_at(folder: &Path) -> Option<SystemTime> {
     let marked = modified(&folder.join(REPLACED))?;
     (written_at(folder)? <= marked).then_some(marked)

@@ -8,7 +8,7 @@ use super::{Base, Driver, Sharing, Turns, finished};
 use crate::Bookmark;
 use crate::predecessors::{Predecessors, mark_replaced};
 use crate::tail::Slot;
-use alloy_ownership::internal::FormerStates;
+use alloy_ownership::internal::{FormerStates, lock};
 
 /// Returns the predecessors of the component, once they have stopped. Returns `None` after `stop`.
 pub(super) async fn predecessors(
@@ -16,10 +16,9 @@ pub(super) async fn predecessors(
     sharing: Sharing,
     stop: &CancellationToken,
 ) -> Option<Predecessors> {
-    let folder = base.storage.clone();
-    if !finished(
-        alloy_system::spawn_blocking(move || Predecessors::are_needed(&folder, sharing)).await,
-    ) {
+    let (components, folder) = (base.component.all().clone(), base.storage.clone());
+    let are_needed = move || Predecessors::are_needed(&components, &folder, sharing);
+    if !finished(alloy_system::spawn_blocking(are_needed).await) {
         return Some(Predecessors::default());
     }
     let removed = base.component.wait_for_removed();
@@ -39,26 +38,25 @@ impl Driver {
         for (component, folder) in self.predecessors.take_shared(paths) {
             tracing::info!(component_id = %self.base.id, from = component, "took over the positions of a removed component");
             turns.add_predecessor(&component);
-            self.replaced_shared.push(folder);
+            self.base.component.all().note_taken(&folder);
+            lock(&self.replaced_shared).push(folder);
         }
         turns.set_files(&self.targets);
     }
 
     /// Marks these predecessors, if the shard has saved their states as its own.
-    pub(super) fn mark_shared_predecessors(&mut self) {
-        if self.replaced_shared.is_empty() {
+    pub(super) fn mark_shared_predecessors(&self) {
+        if lock(&self.replaced_shared).is_empty() {
             return;
         }
-        let (folders, own) = (
-            std::mem::take(&mut self.replaced_shared),
-            self.base.storage.clone(),
-        );
+        let (waiting, own) = (self.replaced_shared.clone(), self.base.storage.clone());
         let components = self.base.component.all().clone();
         alloy_system::spawn_blocking(move || {
             if FormerStates::file(&own).exists() {
-                folders
-                    .iter()
-                    .for_each(|folder| mark_replaced(&components, folder));
+                let folders = std::mem::take(&mut *lock(&waiting));
+                for folder in folders {
+                    mark_replaced(&components, &folder);
+                }
             }
         });
     }
@@ -94,7 +92,10 @@ impl Driver {
                 let rotated = bookmark(Slot::path(path).into(), position);
                 self.bookmarks.set(slot.key(*key), rotated);
             }
-            self.replaced.extend(found.folders);
+            for folder in found.folders {
+                self.base.component.all().note_taken(&folder);
+                self.replaced.insert(folder);
+            }
             taken.push(path.clone());
         }
         let files = taken.len();

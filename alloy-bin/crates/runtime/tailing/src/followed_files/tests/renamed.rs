@@ -156,6 +156,21 @@ async fn a_component_that_is_added_beside_another_one_gets_all_lines() {
     assert_eq!(agent.run(["e", "a", "b", "d"]).await, ["1 2 3", "", "", ""]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_component_that_is_added_before_a_renamed_one_has_saved_gets_all_lines() {
+    let agent = Agent::new();
+    agent.write([1]);
+    assert_eq!(agent.run(["old"]).await, ["1"]);
+    agent.write([2]);
+    let new = agent.build("new");
+    new.world.receiver.not_durable.store(true, Relaxed);
+    let running = new.world.run();
+    new.world.receiver.wait_for(1).await;
+    assert_eq!(agent.run(["second"]).await, ["1 2"]);
+    running.kill().await;
+    assert_eq!(new.lines(), "2");
+}
+
 impl Agent {
     /// Runs two components, of which the first gets line 1, and the second also line 2.
     async fn run_one_behind(&self, behind: Named, ahead: Named) {
