@@ -1,9 +1,9 @@
 //! [`Keeper`]: keeps the parcels of other agents in the folder `.kept` of the storage, and gives away this agent's own.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, BufReader};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -25,7 +25,9 @@ const KEPT: &str = ".kept";
 const RECEIVING: &str = "receiving";
 const ADOPTING: &str = "adopting";
 /// The most requests at a time. Each agent asks only a few others, and only when it starts or stops.
-const REQUESTS_MAX: usize = 64;
+const REQUESTS_MAX: usize = 256;
+/// The most of them from one address, so that a stranger cannot keep the agents out. An agent asks once at a time.
+const REQUESTS_OF_ADDRESS_MAX: usize = 4;
 /// The time from the stop to the search for a keeper. If all agents are stopped together, each has its signal by then, and
 /// none relies on another.
 const SEARCH_DELAY: Duration = Duration::from_secs(3);
@@ -69,7 +71,6 @@ impl Keeper {
     /// undelivered records. Returns the number of records that stay on the volume.
     pub(crate) async fn leave(&self, finishing: impl Future<Output = u64>) -> u64 {
         self.is_leaving.store(true, Ordering::Relaxed);
-        self.wals.begin_leaving();
         self.pass_on_parcels().await;
         let records = tokio::select! {
             records = finishing => records,
@@ -195,18 +196,25 @@ impl Keeper {
             }
         };
         let requests = Arc::new(Semaphore::new(REQUESTS_MAX));
+        // Each request holds a clone of the entry of its address.
+        let mut askers: BTreeMap<IpAddr, Arc<()>> = BTreeMap::new();
         while let Ok(permit) = requests.clone().acquire_owned().await {
             let Ok((stream, peer)) = listener.accept().await else {
                 tokio::time::sleep(RETRY_INTERVAL).await;
                 continue;
             };
-            let keeper = self.clone();
+            askers.retain(|_, entry| Arc::strong_count(entry) > 1);
+            let entry = askers.entry(peer.ip()).or_default();
+            if Arc::strong_count(entry) > REQUESTS_OF_ADDRESS_MAX {
+                continue;
+            }
+            let (keeper, entry) = (self.clone(), entry.clone());
             spawn(async move {
                 // The other agent reports the failure.
                 if let Err(error) = keeper.handle_request(stream, peer).await {
                     tracing::debug!(%peer, %error, "a request for a handover has failed");
                 }
-                drop(permit);
+                drop((permit, entry));
             });
         }
     }

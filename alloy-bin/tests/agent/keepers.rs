@@ -8,6 +8,7 @@ use alloy_bin::testing::wait::{PATIENCE, until};
 use alloy_bin::testing::{Answer, Receiver, Targets};
 
 const LINES: u64 = 20;
+const SHOP: &str = r#"tenant_id = "shop"; bearer_token = "shop""#;
 
 /// An endpoint that begins with an outage, and the folder of all agents.
 struct World {
@@ -16,7 +17,7 @@ struct World {
     folder: tempfile::TempDir,
     /// The address at which the agents find the keeper.
     keeper: SocketAddr,
-    _runtime: tokio::runtime::Runtime,
+    runtime: tokio::runtime::Runtime,
 }
 
 impl World {
@@ -30,12 +31,13 @@ impl World {
             targets: runtime.block_on(Targets::start(1, 1)).expect("a free port"),
             folder: tempfile::tempdir().expect("a temporary folder"),
             keeper: free_addresses(1).expect("a free port")[0],
-            _runtime: runtime,
+            runtime,
         }
     }
 
     /// Starts an agent with its own volume. It reads the file of its node, and on the node `a` it scrapes the target.
-    fn start(&self, name: &str, node: &str, tenant: &str, more: &[&str]) -> Process {
+    /// `account` has the arguments by which the store tells who sends the lines.
+    fn start(&self, name: &str, node: &str, account: &str, more: &[&str]) -> Process {
         let folder = self.folder.path();
         let targets = if node == "a" {
             self.targets.to_configuration()
@@ -47,7 +49,7 @@ impl World {
              scrape_interval = \"500ms\"; scrape_timeout = \"500ms\"; }}; \
              prometheus.remote_write \"a\" {{; endpoint {{; url = {:?}; queue_config {{; batch_send_deadline = \"100ms\"; max_backoff = \"1s\"; }}; }}; }}; \
              loki.source.file \"a\" {{; targets = [{{\"__path__\" = {:?}}}]; forward_to = [loki.write.a.receiver]; }}; \
-             loki.write \"a\" {{; endpoint {{; name = \"a\"; url = {:?}; tenant_id = {tenant:?}; max_backoff_period = \"1s\"; }}; }}; ",
+             loki.write \"a\" {{; endpoint {{; name = \"a\"; url = {:?}; {account}; max_backoff_period = \"1s\"; }}; }}; ",
             self.store.write_url(),
             folder.join(node),
             self.store.push_url(),
@@ -82,7 +84,7 @@ impl World {
     /// Lets an agent of the node `a` collect in the outage, and stops it. Returns it with a number of scrapes that it has stored.
     fn collect_and_stop(&self, more: &[&str]) -> (Process, usize) {
         self.write_lines(LINES);
-        let mut old = self.start("old", "a", "shop", more);
+        let mut old = self.start("old", "a", SHOP, more);
         until("it has a backlog", [&old], || {
             self.targets.scrape_counts()[0] > 6
         });
@@ -133,13 +135,13 @@ fn a_successor_continues_with_the_backlog_and_the_positions_of_its_predecessor()
     // A container that is restarted has the same volume again.
     for volume in ["new", "old"] {
         let world = World::new();
-        let keeper = world.start("keeper", "b", "shop", &[]);
+        let keeper = world.start("keeper", "b", SHOP, &[]);
         // A stop that used this time would fail the test.
         let (_, scrapes) = world.collect_and_stop(&["--cluster.leave-timeout=1h"]);
         world.write_lines(2 * LINES);
-        let stranger = world.start("of-another-node", "c", "shop", &[]);
+        let stranger = world.start("of-another-node", "c", SHOP, &[]);
         assert!(!has_said(&stranger, "took back"));
-        let new = world.start(volume, "a", "shop", &[]);
+        let new = world.start(volume, "a", SHOP, &[]);
         assert!(has_said(&new, "took back"), "{}", new.last_words(20));
         world.store.answer(Answer::Accept);
         until("all arrives", [&keeper, &new], || {
@@ -160,13 +162,15 @@ fn a_successor_continues_with_the_backlog_and_the_positions_of_its_predecessor()
 }
 
 #[test]
-fn without_a_successor_the_keeper_delivers_the_backlog_but_not_to_another_tenant() {
-    for (tenant, lines, said) in [
-        ("shop", LINES, "delivering the data of an agent"),
-        ("other", 0, "has another URL, tenant or header"),
+fn without_a_successor_the_keeper_delivers_the_backlog_but_not_to_another_account() {
+    let refusal = "has another URL, tenant, header or credential";
+    for (account, lines, said) in [
+        (SHOP, LINES, "delivering the data of an agent"),
+        (r#"tenant_id = "other"; bearer_token = "shop""#, 0, refusal),
+        (r#"tenant_id = "shop"; bearer_token = "other""#, 0, refusal),
     ] {
         let world = World::new();
-        let keeper = world.start("keeper", "b", tenant, &["--cluster.backlog-wait=1s"]);
+        let keeper = world.start("keeper", "b", account, &["--cluster.backlog-wait=1s"]);
         let (_, scrapes) = world.collect_and_stop(&[]);
         until("it adopts the data", [&keeper], || has_said(&keeper, said));
         world.store.answer(Answer::Accept);
@@ -181,7 +185,7 @@ fn without_a_successor_the_keeper_delivers_the_backlog_but_not_to_another_tenant
 #[test]
 fn a_keeper_that_stops_as_the_last_one_sends_what_it_keeps() {
     let world = World::new();
-    let mut keeper = world.start("keeper", "b", "shop", &[]);
+    let mut keeper = world.start("keeper", "b", SHOP, &[]);
     let (_, scrapes) = world.collect_and_stop(&[]);
     world.store.answer(Answer::Accept);
     assert!(keeper.terminate(PATIENCE).expect("it ends").success());
@@ -194,7 +198,7 @@ fn a_keeper_takes_nothing_from_an_address_that_is_not_listed_or_beyond_its_limit
     let unlisted = "--cluster.handover-address=127.0.0.2:1";
     for flag in [unlisted, "--storage.max-size=160MiB"] {
         let world = World::new();
-        let _keeper = world.start("keeper", "b", "shop", &[flag]);
+        let _keeper = world.start("keeper", "b", SHOP, &[flag]);
         let filler = std::fs::File::create(world.folder.path().join("keeper/loki.write.a/filler"));
         let bytes = if flag == unlisted { 0 } else { 160 << 20 };
         filler
@@ -208,4 +212,34 @@ fn a_keeper_takes_nothing_from_an_address_that_is_not_listed_or_beyond_its_limit
             old.last_words(20)
         );
     }
+}
+
+#[test]
+fn silent_connections_of_one_address_do_not_keep_an_agent_from_its_keeper() {
+    let world = World::new();
+    let keeper = world.start("keeper", "b", SHOP, &[]);
+    let connect = || async {
+        let socket = tokio::net::TcpSocket::new_v4()?;
+        socket.bind(([127, 0, 0, 2], 0).into())?;
+        socket.connect(world.keeper).await
+    };
+    until("it listens", [&keeper], || {
+        world.runtime.block_on(connect()).is_ok()
+    });
+    let mut silent: Vec<_> = (0..300)
+        .map(|_| world.runtime.block_on(connect()).expect("a connection"))
+        .collect();
+    // The keeper closes the surplus at once. Without a limit for each address, the last one would wait for a free place.
+    let closed = async {
+        let last = silent.last_mut().expect("there are some");
+        let mut byte = [0];
+        let reading = tokio::io::AsyncReadExt::read(last, &mut byte);
+        tokio::time::timeout(Duration::from_secs(2), reading).await
+    };
+    assert!(matches!(world.runtime.block_on(closed), Ok(Ok(0))));
+    let (old, _) = world.collect_and_stop(&[]);
+    assert!(has_said(
+        &old,
+        "another agent keeps the undelivered data for"
+    ));
 }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::hash::Hasher as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -13,12 +12,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::cluster::dispatching::Dispatching;
 use crate::cluster::logs::{ADOPTED, Logs};
+use crate::wal::renaming::{destination, saved_destination};
 use crate::wal::unowned::{DEPTH_MAX, content, find_logs};
 use alloy_ownership::internal::lock;
 use alloy_system::{finished, spawn_blocking};
-
-/// The file in the folder of a WAL that has a hash of its endpoint's URL, tenant and headers.
-const DESTINATION: &str = "destination-hash";
 
 /// The folder of another agent's WAL, and the way to tell whether it is adopted.
 type Offer = (PathBuf, oneshot::Sender<anyhow::Result<()>>);
@@ -28,16 +25,10 @@ type Offer = (PathBuf, oneshot::Sender<anyhow::Result<()>>);
 pub struct KeptWals {
     /// The running endpoints, by the folders of their WALs.
     endpoints: Mutex<BTreeMap<PathBuf, mpsc::Sender<Offer>>>,
-    is_leaving: AtomicBool,
     has_keeper: AtomicBool,
 }
 
 impl KeptWals {
-    /// Notes that this agent stops, and may give its WALs to another one.
-    pub fn begin_leaving(&self) {
-        self.is_leaving.store(true, Ordering::Relaxed);
-    }
-
     /// Notes that another agent will keep the WALs, so the endpoints need not send until the deadline.
     pub fn found_keeper(&self) {
         self.has_keeper.store(true, Ordering::Relaxed);
@@ -104,23 +95,15 @@ impl KeptWals {
             let _ = answer.send(adopt(logs, wal).await);
         }
     }
-
-    /// Saves the destination in the folder of the WAL, if another agent may get that.
-    pub(crate) async fn note_destination(&self, logs: &Logs) {
-        if self.is_leaving.load(Ordering::Relaxed) {
-            let file = logs.own.options.directory.join(DESTINATION);
-            // Without the file, only the successor of this agent sends the WAL.
-            let _ = tokio::fs::write(file, destination(logs)).await;
-        }
-    }
 }
 
 /// Adopts a WAL, and first those inside it: the ones that it has adopted, and the data that it has set aside.
 async fn adopt(logs: &Logs, wal: PathBuf) -> anyhow::Result<()> {
-    let noted = tokio::fs::read_to_string(wal.join(DESTINATION)).await;
+    let folder = wal.clone();
+    let saved = finished(spawn_blocking(move || saved_destination(&folder)).await);
     anyhow::ensure!(
-        noted.is_ok_and(|noted| noted == destination(logs)),
-        "the endpoint here has another URL, tenant or header"
+        saved == Some(destination(&logs.own)),
+        "the endpoint here has another URL, tenant, header or credential"
     );
     let set_aside = logs.own.set_aside().options.directory.file_name();
     let set_aside = set_aside.map(|name| wal.join(name));
@@ -138,26 +121,4 @@ async fn adopt(logs: &Logs, wal: PathBuf) -> anyhow::Result<()> {
         logs.adopt_folder(folder).await?;
     }
     Ok(())
-}
-
-fn destination(logs: &Logs) -> String {
-    let endpoint = &logs.own.options.endpoint;
-    let headers = endpoint.headers.iter();
-    // The version of the agent is no part of the destination.
-    let headers = headers.filter(|(name, _)| *name != http::header::USER_AGENT);
-    let mut parts: Vec<_> = headers
-        .map(|(name, value)| [name.as_str().as_bytes(), value.as_bytes()])
-        .collect();
-    parts.sort_unstable();
-    let url = endpoint.url.to_string();
-    parts.push([
-        url.as_bytes(),
-        logs.own.tenant().unwrap_or_default().as_bytes(),
-    ]);
-    let mut hasher = twox_hash::XxHash64::with_seed(0);
-    for part in parts.into_iter().flatten() {
-        hasher.write(part);
-        hasher.write(b"\n");
-    }
-    format!("{:016x}\n", hasher.finish())
 }

@@ -85,7 +85,7 @@ use cluster::link::Link;
 use cluster::logs::Logs;
 use sending::sender::Sender;
 use wal::account;
-use wal::endpoint_log::{EndpointLog, items};
+use wal::endpoint_log::{EndpointLog, WhenHanging, items};
 
 /// The reason why an outbox could not be opened or accepts no data.
 #[derive(Debug, thiserror::Error)]
@@ -193,7 +193,8 @@ impl Outbox {
             return Err(error);
         }
         let Some(clearance) = self.sender.clearance() else {
-            return self.endpoint_log.accept(pieces).await;
+            let log = &self.endpoint_log;
+            return log.accept_or(self.when_hanging(), pieces).await;
         };
         let origins = || pieces.iter().filter_map(|piece| piece.origin.as_ref());
         // This comes before the write: a record in the log may be delivered before this task
@@ -204,6 +205,17 @@ impl Outbox {
             origins().for_each(|origin| clearance.withdrawn(origin));
         }
         accepted
+    }
+
+    /// Pushed samples do not wait for a disk that hangs, because their series are about to get another owner.
+    fn when_hanging(&self) -> WhenHanging {
+        let is_repeated =
+            Attempt::current() == Attempt::Repeatable && !self.endpoint_log.is_optional();
+        if is_repeated && self.sender.delivery.policy.has_series {
+            WhenHanging::Refuse
+        } else {
+            WhenHanging::Wait
+        }
     }
 
     /// Stores the pieces as [`Outbox::accept`] does, for sources that can wait: once the first part
@@ -337,7 +349,6 @@ impl Outbox {
         // A component that has a successor has no patience, because its logs are continued.
         let deadline = agent.and_then(|agent| agent.loss_deadline());
         if let Some(deadline) = deadline.filter(|_| !patience.is_zero()) {
-            kept.note_destination(&self.logs).await;
             let sending = ephemeral::send_until(deadline, &self.logs, &kept, dispatching);
             dispatching = Box::pin(sending).await;
             patience = patience.min(deadline.saturating_duration_since(Instant::now()));

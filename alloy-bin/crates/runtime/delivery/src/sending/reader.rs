@@ -122,6 +122,9 @@ impl Reader {
                 }
                 match item {
                     Item::Record(record) if endpoint_log.is_delivered(record.position) => {}
+                    Item::Record(record) if endpoint_log.is_abandoned(record.position) => {
+                        endpoint_log.acknowledge(record.position)
+                    }
                     Item::Record(record) if first_records.contains(&record.position) => {}
                     Item::Record(record) => self.handle_new(record).await,
                     Item::Gap(gap) => endpoint_log.lost(gap),

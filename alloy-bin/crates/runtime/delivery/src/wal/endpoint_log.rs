@@ -1,7 +1,9 @@
 //! The log of one endpoint, as the tasks of the async runtime use it. No task ever waits for the
 //! disk: the thread in `flusher.rs` does. `endpoint_log/accepting.rs` stores records,
+//! `endpoint_log/abandoned.rs` has those that were refused while the disk hung,
 //! `endpoint_log/losses.rs` counts those that do not arrive, and `endpoint_log/records.rs` makes records of pieces, and pieces of records.
 
+mod abandoned;
 mod accepting;
 mod losses;
 mod records;
@@ -24,7 +26,8 @@ use anyhow::Context as _;
 use tokio::sync::{Mutex as AsyncMutex, watch};
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::accepting::{first_group, items};
+use self::abandoned::Abandoned;
+pub(crate) use self::accepting::{WhenHanging, first_group, items};
 use super::account::WalAccount;
 use super::bases::{self, Bases};
 use super::budget;
@@ -79,6 +82,7 @@ pub(crate) struct EndpointLog {
     upgraded_at: Position,
     /// True if data that the log refuses is dropped.
     is_optional: AtomicBool,
+    abandoned: Abandoned,
     /// The number of records that limits had dropped before the log was opened.
     dropped_before: u64,
     /// Notifies its receivers of each acknowledgement.
@@ -221,6 +225,7 @@ impl EndpointLog {
             copies: AsyncMutex::default(),
             upgraded_at: 0,
             is_optional: AtomicBool::new(false),
+            abandoned: Abandoned::default(),
             dropped_before,
             flusher,
             writer: handle.thread().clone(),

@@ -167,12 +167,12 @@ pub(crate) fn save_destination(sender: &Sender) {
 }
 
 /// Returns the destination with which a WAL was last sent.
-fn saved_destination(wal: &Path) -> Option<String> {
+pub(crate) fn saved_destination(wal: &Path) -> Option<String> {
     fs::read_to_string(wal.join(DESTINATION)).ok()
 }
 
 /// Returns a hash of everything by which a server tells whose data it gets, and of which kind.
-fn destination(sender: &Sender) -> String {
+pub(crate) fn destination(sender: &Sender) -> String {
     let endpoint = &sender.options.endpoint;
     let kind = (
         endpoint.dialect,

@@ -103,6 +103,11 @@ pub fn is_broken_for(folder: Option<&Path>) -> bool {
     CALLS.is_broken_for(folder)
 }
 
+/// Returns true if a call to the volume has not returned in time.
+pub fn hangs() -> bool {
+    CALLS.older_than(HANGS_AFTER).is_some()
+}
+
 /// Returns true while the time for an orderly handover is about to begin or is running out, because a call does not return.
 pub fn is_urgent() -> bool {
     let soon = HANGS_AFTER - Duration::from_secs(1);

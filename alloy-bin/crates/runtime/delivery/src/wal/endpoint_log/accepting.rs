@@ -1,6 +1,5 @@
 //! Stores records in a log, and counts those that it refuses.
 
-use std::convert::Infallible;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,6 +14,7 @@ use crate::wal::account::{LOG_FULL, LOG_FULL_LOST};
 use crate::wal::flusher::Round;
 use crate::{Error, Piece, WhenFull};
 use alloy_component::Attempt;
+use alloy_system::internal::storage_watch;
 
 /// The time for which the log has to take all data before a refusal is forgotten: a full log refuses and
 /// accepts data in turns.
@@ -29,28 +29,53 @@ const RESERVE_PART: u64 = 64;
 const FAILED: &str = "the folder of the WAL is gone; the agent must be started again";
 /// The error text of a log that is closed.
 const CLOSED: &str = "the WAL is closed";
+/// The error text of a log whose write does not return.
+const HANGS: &str = "a write to the disk does not return";
+
+/// The way in which a log treats pieces whose write hangs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum WhenHanging {
+    Wait,
+    /// The log refuses the pieces, and never sends them.
+    Refuse,
+}
 
 impl EndpointLog {
     /// Stages the pieces and waits until they are in the file. Pieces that do not fit into one
     /// batch of the log are stored group by group: if a group after the first is refused, its items
     /// are counted and lost, since the source cannot take back a part.
     pub(crate) async fn accept(&self, pieces: &[Piece]) -> Result<(), Error> {
+        self.accept_or(WhenHanging::Wait, pieces).await
+    }
+
+    /// Does the same as [`EndpointLog::accept`], with a choice for a disk that hangs.
+    pub(crate) async fn accept_or(
+        &self,
+        when_hanging: WhenHanging,
+        pieces: &[Piece],
+    ) -> Result<(), Error> {
+        let may_refuse = when_hanging == WhenHanging::Refuse;
         let mut rest = pieces;
         while !rest.is_empty() {
             let (group, behind) = rest.split_at(first_group(rest, self.batch_bytes));
             let accepted = async {
+                if may_refuse && self.is_hanging() {
+                    return Err(Error::Full(HANGS.to_owned()));
+                }
                 let stamp_ms = self.stamp_ms();
-                let (end, round) =
+                let (positions, round) =
                     self.append_quietly(|round| self.stage(group, round, stamp_ms))?;
                 if group.iter().map(|piece| piece.body.len()).sum::<usize>() >= LARGE_BYTES {
                     self.writer.unpark();
                 }
                 let mut staged = Staged {
                     log: self,
-                    end,
+                    end: positions.end,
                     items: items(group),
                 };
-                self.written(end, &round)
+                let gives_up =
+                    || may_refuse && storage_watch::hangs() && self.abandon(&positions, &round);
+                self.written_unless(positions.end, &round, gives_up)
                     .await
                     .inspect_err(|_| staged.items = 0)
             };
@@ -206,14 +231,16 @@ impl EndpointLog {
         &self,
         stage: impl FnOnce(&Arc<Round>) -> alloy_wal::Result<Range<Position>>,
     ) -> Result<(Position, Arc<Round>), Error> {
-        self.append_quietly(stage).inspect(|_| self.writer.unpark())
+        let (positions, round) = self.append_quietly(stage)?;
+        self.writer.unpark();
+        Ok((positions.end, round))
     }
 
     /// Stages records without waking the log's thread. [`written`](EndpointLog::written) wakes it.
     fn append_quietly(
         &self,
         stage: impl FnOnce(&Arc<Round>) -> alloy_wal::Result<Range<Position>>,
-    ) -> Result<(Position, Arc<Round>), Error> {
+    ) -> Result<(Range<Position>, Arc<Round>), Error> {
         if self.ended.is_cancelled() {
             return Err(Error::Failed(CLOSED.to_owned()));
         }
@@ -222,7 +249,7 @@ impl EndpointLog {
             .inspect_err(|_| self.make_room())
             .map_err(Error::Full)?
         {
-            (Ok(positions), round) => Ok((positions.end, round)),
+            (Ok(positions), round) => Ok((positions, round)),
             (Err(error), _) if error.is_full() => {
                 self.make_room();
                 // The log's thread may rest, and has to free the segments.
@@ -237,6 +264,16 @@ impl EndpointLog {
     /// thread's last write are refused, since they are only in memory. Records that the disk did
     /// not take in time are refused too.
     pub(crate) async fn written(&self, end: Position, round: &Round) -> Result<(), Error> {
+        self.written_unless(end, round, || false).await
+    }
+
+    /// Does the same as [`EndpointLog::written`], and asks `gives_up` again and again while the write is late.
+    async fn written_unless(
+        &self,
+        end: Position,
+        round: &Round,
+        gives_up: impl Fn() -> bool,
+    ) -> Result<(), Error> {
         let written = tokio::select! {
             biased;
             () = round.ended() => Ok(()),
@@ -244,7 +281,7 @@ impl EndpointLog {
                 true => Ok(()),
                 false => Err(Error::Failed(FAILED.to_owned())),
             },
-            never = self.urge_write(end) => match never {},
+            () = self.urge_write(end, gives_up) => Err(Error::Full(HANGS.to_owned())),
             () = self.ended.cancelled() => match self.wal.watermarks().written {
                 written if written >= end => Ok(()),
                 _ => Err(Error::Failed(CLOSED.to_owned())),
@@ -264,12 +301,16 @@ impl EndpointLog {
     }
 
     /// Has the staged records written: by the log's thread, or by another one while that waits for a sync.
-    async fn urge_write(&self, end: Position) -> Infallible {
+    /// Returns only if `gives_up` says so.
+    async fn urge_write(&self, end: Position, gives_up: impl Fn() -> bool) {
         // The other tasks that are ready stage their records first, so that one write serves all.
         tokio::task::yield_now().await;
         self.wake_writer(end);
         loop {
             tokio::time::sleep(WRITE_PATIENCE).await;
+            if gives_up() {
+                return;
+            }
             let Ok(turn) = self.late_write.clone().try_lock_owned() else {
                 continue;
             };
