@@ -11,14 +11,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use alloy_bin::formats::{
-    REMOTE_WRITE_HEADERS, RemoteWriteEncoder, compress, decompress, join, split,
-};
-use alloy_bin::outbox::{
-    Batching, EndpointBlock, Form, OnTooManyRequests, Outbox, Piece, Policy, Retry, WalBlock,
-};
-use alloy_bin::telemetry::{Labels, SampleBatch};
 use alloy_bin::testing::server::{Body, Handler, HangUp, Server, answer};
+use alloy_delivery::{
+    Batching, EndpointBlock, Form, OnTooManyRequests, Outbox, Piece, Retry, WalSettings,
+};
+use alloy_formats::telemetry::{Labels, SampleBatch};
+use alloy_formats::{REMOTE_WRITE_HEADERS, RemoteWriteEncoder, compress, decompress, join, split};
 use anyhow::ensure;
 use bytes::Bytes;
 use http::{Request, Response};
@@ -146,14 +144,15 @@ impl Delivery {
             },
         };
         let folder = tempfile::tempdir()?;
-        let options = endpoint.options(
+        let mut options = endpoint.options(
             &REMOTE_WRITE_HEADERS,
             retry,
             batching,
-            &WalBlock::default(),
+            &WalSettings::default(),
             folder.path(),
         )?;
-        let outbox = Outbox::open_with(options, Policy::default().with_series())?;
+        options.policy = options.policy.with_series();
+        let outbox = Outbox::open(options)?;
         let sending = outbox.clone();
         tokio::spawn(async move {
             sending

@@ -39,7 +39,7 @@ const DECAY: &CStr = c"arena.4096.decay";
 pub(crate) fn keep_small() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     configure_glibc();
-    alloy_component::internal::release_cache_after_long_work(|| _ = command(FLUSH_CACHE));
+    alloy_component::release_cache_after_long_work(|| _ = command(FLUSH_CACHE));
     let look = || loop {
         std::thread::sleep(LOOK_INTERVAL);
         command(DECAY);

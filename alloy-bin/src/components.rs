@@ -4,253 +4,197 @@
 use alloy_component::{Polled, Registration};
 #[cfg(any(feature = "cloud", feature = "kubernetes"))]
 use alloy_fleets::Fleet;
-
-use self::discovery::Refreshed;
 #[cfg(feature = "otelcol")]
-use self::otelcol::{Authentication, Processor};
-
-pub use alloy_loki::local;
+use alloy_otelcol::Authentication;
 #[cfg(feature = "otelcol")]
-pub use alloy_otelcol::tracing;
-
-/// Components of the namespace `discovery`.
-pub mod discovery {
-    #[cfg(feature = "docker")]
-    pub use alloy_docker::discovery::docker;
-    #[cfg(feature = "kubernetes")]
-    pub use alloy_kubernetes::discovery::kubernetes;
-    pub use alloy_prometheus::discovery::*;
-}
-
-/// Components of the namespace `faro`.
-#[cfg(feature = "faro")]
-pub mod faro {
-    pub use alloy_faro::*;
-}
-
-/// Components of the namespace `loki`.
-pub mod loki {
-    #[cfg(feature = "docker")]
-    pub use alloy_docker::loki::source_docker;
-    #[cfg(feature = "kubernetes")]
-    pub use alloy_kubernetes::loki::{source_kubernetes, source_kubernetes_events, source_podlogs};
-    pub use alloy_loki::{echo, enrich, relabel, source_api, source_file, source_journal, write};
-    #[cfg(feature = "process")]
-    pub use alloy_process::{process, secretfilter};
-    #[cfg(feature = "syslog")]
-    pub use alloy_syslog::source_syslog;
-}
-
-/// Components of the namespace `otelcol`.
-#[cfg(feature = "otelcol")]
-pub mod otelcol {
-    pub use alloy_otelcol::*;
-}
-
-/// Components of the namespace `prometheus`.
-pub mod prometheus {
-    #[cfg(feature = "blackbox")]
-    pub use alloy_exporters::exporter_blackbox;
-    #[cfg(feature = "cadvisor")]
-    pub use alloy_exporters::exporter_cadvisor;
-    #[cfg(feature = "mysql")]
-    pub use alloy_exporters::exporter_mysql;
-    pub use alloy_exporters::exporter_self;
-    pub use alloy_exporters::exporter_static;
-    #[cfg(feature = "unix")]
-    pub use alloy_exporters::exporter_unix;
-    #[cfg(feature = "kubernetes")]
-    pub use alloy_kubernetes::prometheus::{
-        operator_podmonitors, operator_probes, operator_scrapeconfigs, operator_servicemonitors,
-    };
-    pub use alloy_prometheus::{echo, enrich, receive_http, relabel, remote_write, scrape};
-}
-
-/// Components of the namespace `pyroscope`.
-#[cfg(feature = "pyroscope")]
-pub mod pyroscope {
-    pub use alloy_pyroscope::*;
-}
-
-/// Components of the namespace `remote`.
-pub mod remote {
-    #[cfg(feature = "kubernetes")]
-    pub use alloy_kubernetes::remote::{kubernetes_configmap, kubernetes_secret};
-    pub use alloy_prometheus::remote::http;
-}
+use alloy_processors::Processor;
+use alloy_scraping::discovery::Refreshed;
 
 /// Returns all components that a configuration may use.
 pub fn registrations() -> Vec<Registration> {
     // Live debugging needs the printer for the receivers of `otelcol` in this list.
     #[cfg(feature = "otelcol")]
-    alloy_component::set_otlp_printer(alloy_otlp::print_start_of_otlp);
+    alloy_component::set_otlp_printer(alloy_otlp_core::print_start_of_otlp);
     vec![
         #[cfg(feature = "cloud")]
-        Registration::of::<Refreshed<Fleet<discovery::azure::Azure>>>(),
+        Registration::of::<Refreshed<Fleet<alloy_prometheus::discovery::azure::Azure>>>(),
         #[cfg(feature = "cloud")]
-        Registration::of::<Refreshed<Fleet<discovery::consul::Consul>>>(),
+        Registration::of::<Refreshed<Fleet<alloy_prometheus::discovery::consul::Consul>>>(),
         #[cfg(feature = "cloud")]
-        Registration::of::<Refreshed<Fleet<discovery::consulagent::ConsulAgent>>>(),
+        Registration::of::<Refreshed<Fleet<alloy_prometheus::discovery::consulagent::ConsulAgent>>>(
+        ),
         #[cfg(feature = "dns")]
-        Registration::of::<Refreshed<discovery::dns::Dns>>(),
+        Registration::of::<Refreshed<alloy_prometheus::discovery::dns::Dns>>(),
         #[cfg(feature = "docker")]
-        Registration::of::<Refreshed<discovery::docker::Docker>>(),
+        Registration::of::<Refreshed<alloy_docker::discovery::docker::Docker>>(),
         #[cfg(feature = "cloud")]
-        Registration::of::<Refreshed<Fleet<discovery::dockerswarm::DockerSwarm>>>(),
-        Registration::of::<Refreshed<discovery::ec2::Ec2>>(),
-        Registration::of::<Refreshed<discovery::file::File>>(),
+        Registration::of::<Refreshed<Fleet<alloy_prometheus::discovery::dockerswarm::DockerSwarm>>>(
+        ),
+        Registration::of::<Refreshed<alloy_prometheus::discovery::ec2::Ec2>>(),
+        Registration::of::<Refreshed<alloy_prometheus::discovery::file::File>>(),
         #[cfg(feature = "cloud")]
-        Registration::of::<Refreshed<Fleet<discovery::gce::Gce>>>(),
-        Registration::of::<Refreshed<discovery::http::Http>>(),
+        Registration::of::<Refreshed<Fleet<alloy_prometheus::discovery::gce::Gce>>>(),
+        Registration::of::<Refreshed<alloy_prometheus::discovery::http::Http>>(),
         #[cfg(feature = "kubernetes")]
         Registration::of::<Refreshed<Fleet<alloy_kubernetes::discovery::kubelet::Kubelet>>>(),
         #[cfg(feature = "kubernetes")]
-        Registration::of::<discovery::kubernetes::Kubernetes>(),
+        Registration::of::<alloy_kubernetes::discovery::kubernetes::Kubernetes>(),
         #[cfg(feature = "cloud")]
-        Registration::of::<Refreshed<Fleet<discovery::nomad::Nomad>>>(),
-        Registration::of::<Refreshed<discovery::process::Process>>(),
-        Registration::of::<discovery::relabel::Relabel>(),
+        Registration::of::<Refreshed<Fleet<alloy_prometheus::discovery::nomad::Nomad>>>(),
+        Registration::of::<Refreshed<alloy_prometheus::discovery::process::Process>>(),
+        Registration::of::<alloy_prometheus::discovery::relabel::Relabel>(),
         #[cfg(feature = "faro")]
-        Registration::of::<faro::receiver::Receiver>(),
-        Registration::of::<Polled<local::file::File>>(),
-        Registration::of::<local::file_match::FileMatch>(),
-        Registration::of::<loki::echo::Echo>(),
-        Registration::of::<loki::enrich::Enrich>(),
+        Registration::of::<alloy_faro::receiver::Receiver>(),
+        Registration::of::<Polled<alloy_loki::local::file::File>>(),
+        Registration::of::<alloy_loki::local::file_match::FileMatch>(),
+        Registration::of::<alloy_loki::echo::Echo>(),
+        Registration::of::<alloy_loki::enrich::Enrich>(),
         #[cfg(feature = "process")]
-        Registration::of::<loki::process::Process>(),
-        Registration::of::<loki::relabel::Relabel>(),
+        Registration::of::<alloy_process::process::Process>(),
+        Registration::of::<alloy_loki::relabel::Relabel>(),
         #[cfg(feature = "kubernetes")]
         Registration::of::<alloy_kubernetes::loki::rules_kubernetes::RulesKubernetes>(),
         #[cfg(feature = "process")]
-        Registration::of::<loki::secretfilter::SecretFilter>(),
-        Registration::of::<loki::source_api::SourceApi>(),
+        Registration::of::<alloy_process::secretfilter::SecretFilter>(),
+        Registration::of::<alloy_loki::source_api::SourceApi>(),
         #[cfg(feature = "docker")]
-        Registration::of::<loki::source_docker::SourceDocker>(),
-        Registration::of::<loki::source_file::SourceFile>(),
-        Registration::of::<loki::source_journal::SourceJournal>(),
+        Registration::of::<alloy_docker::loki::source_docker::SourceDocker>(),
+        Registration::of::<alloy_loki::source_file::SourceFile>(),
+        Registration::of::<alloy_loki::source_journal::SourceJournal>(),
         #[cfg(feature = "kubernetes")]
-        Registration::of::<loki::source_kubernetes::SourceKubernetes>(),
+        Registration::of::<alloy_kubernetes::loki::source_kubernetes::SourceKubernetes>(),
         #[cfg(feature = "kubernetes")]
-        Registration::of::<loki::source_kubernetes_events::SourceKubernetesEvents>(),
+        Registration::of::<alloy_kubernetes::loki::source_kubernetes_events::SourceKubernetesEvents>(
+        ),
         #[cfg(feature = "kubernetes")]
-        Registration::of::<loki::source_podlogs::SourcePodlogs>(),
+        Registration::of::<alloy_kubernetes::loki::source_podlogs::SourcePodlogs>(),
         #[cfg(feature = "syslog")]
-        Registration::of::<loki::source_syslog::SourceSyslog>(),
-        Registration::of::<loki::write::Write>(),
+        Registration::of::<alloy_syslog::source_syslog::SourceSyslog>(),
+        Registration::of::<alloy_loki::write::Write>(),
         #[cfg(feature = "kubernetes")]
         Registration::of::<alloy_kubernetes::mimir::rules_kubernetes::RulesKubernetes>(),
         #[cfg(feature = "otelcol")]
-        Registration::of::<Authentication<otelcol::auth_basic::Basic>>(),
+        Registration::of::<Authentication<alloy_otelcol::auth_basic::Basic>>(),
         #[cfg(feature = "otelcol")]
-        Registration::of::<Authentication<otelcol::auth_bearer::Bearer>>(),
+        Registration::of::<Authentication<alloy_otelcol::auth_bearer::Bearer>>(),
         #[cfg(feature = "otelcol")]
-        Registration::of::<Authentication<otelcol::auth_headers::Headers>>(),
+        Registration::of::<Authentication<alloy_otelcol::auth_headers::Headers>>(),
         #[cfg(feature = "otelcol")]
-        Registration::of::<Authentication<otelcol::auth_oauth2::OAuth2>>(),
+        Registration::of::<Authentication<alloy_otelcol::auth_oauth2::OAuth2>>(),
         #[cfg(feature = "otelcol")]
-        Registration::of::<Authentication<otelcol::auth_sigv4::Sigv4>>(),
+        Registration::of::<Authentication<alloy_otelcol::auth_sigv4::Sigv4>>(),
         #[cfg(feature = "otelcol")]
-        Registration::of::<otelcol::connector_host_info::ConnectorHostInfo>(),
+        Registration::of::<alloy_otelcol::connector_host_info::ConnectorHostInfo>(),
         #[cfg(feature = "otelcol")]
-        Registration::of::<otelcol::connector_servicegraph::ConnectorServicegraph>(),
+        Registration::of::<alloy_otelcol::connector_servicegraph::ConnectorServicegraph>(),
         #[cfg(feature = "otelcol")]
-        Registration::of::<otelcol::connector_spanlogs::ConnectorSpanlogs>(),
+        Registration::of::<alloy_otelcol::connector_spanlogs::ConnectorSpanlogs>(),
         #[cfg(feature = "otelcol")]
-        Registration::of::<otelcol::connector_spanmetrics::ConnectorSpanmetrics>(),
+        Registration::of::<alloy_otelcol::connector_spanmetrics::ConnectorSpanmetrics>(),
         #[cfg(feature = "otelcol")]
-        Registration::of::<otelcol::exporter_debug::ExporterDebug>(),
+        Registration::of::<alloy_otelcol::exporter_debug::ExporterDebug>(),
         #[cfg(feature = "otelcol")]
-        Registration::of::<otelcol::exporter_file::ExporterFile>(),
+        Registration::of::<alloy_otelcol::exporter_file::ExporterFile>(),
         #[cfg(feature = "otelcol")]
-        Registration::of::<otelcol::exporter_loadbalancing::ExporterLoadbalancing>(),
+        Registration::of::<alloy_otelcol::exporter_loadbalancing::ExporterLoadbalancing>(),
         #[cfg(feature = "otelcol")]
-        Registration::of::<otelcol::exporter_loki::ExporterLoki>(),
+        Registration::of::<alloy_otelcol::exporter_loki::ExporterLoki>(),
         #[cfg(feature = "otelcol")]
-        Registration::of::<otelcol::exporter_otlp::ExporterOtlp>(),
+        Registration::of::<alloy_otelcol::exporter_otlp::ExporterOtlp>(),
         #[cfg(feature = "otelcol")]
-        Registration::of::<otelcol::exporter_otlphttp::ExporterOtlphttp>(),
+        Registration::of::<alloy_otelcol::exporter_otlphttp::ExporterOtlphttp>(),
         #[cfg(feature = "otelcol")]
-        Registration::of::<otelcol::exporter_prometheus::ExporterPrometheus>(),
+        Registration::of::<alloy_otelcol::exporter_prometheus::ExporterPrometheus>(),
         #[cfg(feature = "otelcol")]
-        Registration::of::<Processor<otelcol::processor_attributes::ProcessorAttributes>>(),
+        Registration::of::<Processor<alloy_processors::processor_attributes::ProcessorAttributes>>(
+        ),
         #[cfg(feature = "otelcol")]
-        Registration::of::<otelcol::processor_batch::ProcessorBatch>(),
+        Registration::of::<alloy_processors::processor_batch::ProcessorBatch>(),
         #[cfg(all(feature = "kubernetes", feature = "otelcol"))]
-        Registration::of::<otelcol::processor_k8sattributes::ProcessorK8sattributes>(),
+        Registration::of::<alloy_processors::processor_k8sattributes::ProcessorK8sattributes>(),
         #[cfg(feature = "otelcol")]
-        Registration::of::<otelcol::processor_deltatocumulative::ProcessorDeltatocumulative>(),
+        Registration::of::<alloy_otelcol::processor_deltatocumulative::ProcessorDeltatocumulative>(
+        ),
         #[cfg(feature = "otelcol")]
-        Registration::of::<otelcol::processor_filter::ProcessorFilter>(),
+        Registration::of::<alloy_processors::processor_filter::ProcessorFilter>(),
         #[cfg(feature = "otelcol")]
-        Registration::of::<otelcol::processor_groupbyattrs::ProcessorGroupbyattrs>(),
+        Registration::of::<alloy_processors::processor_groupbyattrs::ProcessorGroupbyattrs>(),
         #[cfg(feature = "otelcol")]
-        Registration::of::<otelcol::processor_memory_limiter::ProcessorMemoryLimiter>(),
+        Registration::of::<alloy_processors::processor_memory_limiter::ProcessorMemoryLimiter>(),
         #[cfg(feature = "otelcol")]
         Registration::of::<
-            Processor<otelcol::processor_probabilistic_sampler::ProcessorProbabilisticSampler>,
+            Processor<
+                alloy_processors::processor_probabilistic_sampler::ProcessorProbabilisticSampler,
+            >,
         >(),
         #[cfg(feature = "otelcol")]
-        Registration::of::<otelcol::processor_resourcedetection::ProcessorResourcedetection>(),
+        Registration::of::<alloy_processors::processor_resourcedetection::ProcessorResourcedetection>(
+        ),
         #[cfg(feature = "otelcol")]
-        Registration::of::<otelcol::processor_tail_sampling::ProcessorTailSampling>(),
+        Registration::of::<alloy_otelcol::processor_tail_sampling::ProcessorTailSampling>(),
         #[cfg(feature = "otelcol")]
-        Registration::of::<otelcol::receiver_filelog::ReceiverFilelog>(),
+        Registration::of::<alloy_otelcol::receiver_filelog::ReceiverFilelog>(),
         #[cfg(feature = "otelcol")]
-        Registration::of::<otelcol::receiver_jaeger::ReceiverJaeger>(),
+        Registration::of::<alloy_otelcol::receiver_jaeger::ReceiverJaeger>(),
         #[cfg(feature = "otelcol")]
-        Registration::of::<otelcol::receiver_loki::ReceiverLoki>(),
+        Registration::of::<alloy_otelcol::receiver_loki::ReceiverLoki>(),
         #[cfg(feature = "otelcol")]
-        Registration::of::<otelcol::receiver_tcplog::ReceiverTcplog>(),
+        Registration::of::<alloy_otelcol::receiver_tcplog::ReceiverTcplog>(),
         #[cfg(feature = "otelcol")]
-        Registration::of::<otelcol::processor_transform::ProcessorTransform>(),
+        Registration::of::<alloy_processors::processor_transform::ProcessorTransform>(),
         #[cfg(feature = "otelcol")]
-        Registration::of::<otelcol::receiver_otlp::ReceiverOtlp>(),
+        Registration::of::<alloy_otelcol::receiver_otlp::ReceiverOtlp>(),
         #[cfg(feature = "otelcol")]
-        Registration::of::<otelcol::receiver_prometheus::ReceiverPrometheus>(),
+        Registration::of::<alloy_otelcol::receiver_prometheus::ReceiverPrometheus>(),
         #[cfg(feature = "otelcol")]
-        Registration::of::<otelcol::receiver_zipkin::ReceiverZipkin>(),
+        Registration::of::<alloy_otelcol::receiver_zipkin::ReceiverZipkin>(),
         #[cfg(feature = "otelcol")]
-        Registration::of::<otelcol::storage_file::StorageFile>(),
-        Registration::of::<prometheus::echo::Echo>(),
-        Registration::of::<prometheus::enrich::Enrich>(),
+        Registration::of::<alloy_otelcol::storage_file::StorageFile>(),
+        Registration::of::<alloy_prometheus::echo::Echo>(),
+        Registration::of::<alloy_prometheus::enrich::Enrich>(),
         #[cfg(feature = "blackbox")]
-        Registration::of::<prometheus::exporter_blackbox::ExporterBlackbox>(),
+        Registration::of::<alloy_exporters::exporter_blackbox::ExporterBlackbox>(),
         #[cfg(feature = "cadvisor")]
-        Registration::of::<prometheus::exporter_cadvisor::ExporterCadvisor>(),
+        Registration::of::<alloy_exporters::exporter_cadvisor::ExporterCadvisor>(),
         #[cfg(feature = "mysql")]
-        Registration::of::<prometheus::exporter_mysql::ExporterMysql>(),
-        Registration::of::<prometheus::exporter_self::ExporterSelf>(),
-        Registration::of::<prometheus::exporter_static::ExporterStatic>(),
+        Registration::of::<alloy_exporters::exporter_mysql::ExporterMysql>(),
+        Registration::of::<alloy_exporters::exporter_self::ExporterSelf>(),
+        Registration::of::<alloy_exporters::exporter_static::ExporterStatic>(),
         #[cfg(feature = "unix")]
-        Registration::of::<prometheus::exporter_unix::ExporterUnix>(),
+        Registration::of::<alloy_exporters::exporter_unix::ExporterUnix>(),
         #[cfg(feature = "kubernetes")]
-        Registration::of::<prometheus::operator_podmonitors::OperatorPodmonitors>(),
+        Registration::of::<alloy_kubernetes::prometheus::operator_podmonitors::OperatorPodmonitors>(
+        ),
         #[cfg(feature = "kubernetes")]
-        Registration::of::<prometheus::operator_probes::OperatorProbes>(),
+        Registration::of::<alloy_kubernetes::prometheus::operator_probes::OperatorProbes>(),
         #[cfg(feature = "kubernetes")]
-        Registration::of::<prometheus::operator_scrapeconfigs::OperatorScrapeconfigs>(),
+        Registration::of::<
+            alloy_kubernetes::prometheus::operator_scrapeconfigs::OperatorScrapeconfigs,
+        >(),
         #[cfg(feature = "kubernetes")]
-        Registration::of::<prometheus::operator_servicemonitors::OperatorServicemonitors>(),
-        Registration::of::<prometheus::receive_http::ReceiveHttp>(),
-        Registration::of::<prometheus::relabel::Relabel>(),
-        Registration::of::<prometheus::remote_write::RemoteWrite>(),
-        Registration::of::<prometheus::scrape::Scrape>(),
+        Registration::of::<
+            alloy_kubernetes::prometheus::operator_servicemonitors::OperatorServicemonitors,
+        >(),
+        Registration::of::<alloy_prometheus::receive_http::ReceiveHttp>(),
+        Registration::of::<alloy_prometheus::relabel::Relabel>(),
+        Registration::of::<alloy_prometheus::remote_write::RemoteWrite>(),
+        Registration::of::<alloy_prometheus::scrape::Scrape>(),
         #[cfg(feature = "pyroscope")]
-        Registration::of::<pyroscope::enrich::Enrich>(),
+        Registration::of::<alloy_pyroscope::enrich::Enrich>(),
         #[cfg(feature = "pyroscope")]
-        Registration::of::<pyroscope::receive_http::ReceiveHttp>(),
+        Registration::of::<alloy_pyroscope::receive_http::ReceiveHttp>(),
         #[cfg(feature = "pyroscope")]
-        Registration::of::<pyroscope::relabel::Relabel>(),
+        Registration::of::<alloy_pyroscope::relabel::Relabel>(),
         #[cfg(feature = "pyroscope")]
-        Registration::of::<pyroscope::scrape::Scrape>(),
+        Registration::of::<alloy_pyroscope::scrape::Scrape>(),
         #[cfg(feature = "pyroscope")]
-        Registration::of::<pyroscope::write::Write>(),
-        Registration::of::<Polled<remote::http::Http>>(),
+        Registration::of::<alloy_pyroscope::write::Write>(),
+        Registration::of::<Polled<alloy_prometheus::remote::http::Http>>(),
         #[cfg(feature = "kubernetes")]
-        Registration::of::<remote::kubernetes_configmap::KubernetesConfigMap>(),
+        Registration::of::<alloy_kubernetes::remote::kubernetes_configmap::KubernetesConfigMap>(),
         #[cfg(feature = "kubernetes")]
-        Registration::of::<remote::kubernetes_secret::KubernetesSecret>(),
+        Registration::of::<alloy_kubernetes::remote::kubernetes_secret::KubernetesSecret>(),
         #[cfg(feature = "otelcol")]
-        Registration::of::<tracing::Tracing>(),
+        Registration::of::<alloy_otelcol::tracing::Tracing>(),
     ]
 }

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 
 use alloy_config::Scope;
 
-use crate::cli::{MoreFlags, RunFlags};
+use crate::cli::RunFlags;
 use crate::components::registrations;
-use crate::graph::{Checked, Graph, Host, Settings};
+use alloy_graph::{Checked, Graph, Host, Settings};
 
 /// A checked configuration, and the way to the files if it is a saved one.
 pub(crate) struct FirstConfiguration {
@@ -20,12 +20,12 @@ pub(crate) struct FirstConfiguration {
 
 impl FirstConfiguration {
     /// Reads and checks the configuration, without changing anything.
-    pub(crate) fn load(flags: &RunFlags, more: &MoreFlags, hostname: &str) -> anyhow::Result<Self> {
+    pub(crate) fn load(flags: &RunFlags, hostname: &str) -> anyhow::Result<Self> {
         let mut stdlib = alloy_config::stdlib(hostname);
-        if more.handover.is_some() {
+        if flags.handover.is_some() {
             stdlib.turn_off("clustering");
         }
-        let saved = match more.staged_rollout {
+        let saved = match flags.staged_rollout {
             true => Checked::load_saved(
                 &flags.config,
                 &registrations(),
@@ -36,7 +36,7 @@ impl FirstConfiguration {
         };
         let checked = Checked::load_in(&flags.config, &registrations(), stdlib.clone());
         // The volume of an installation may outlive it, so other files than the known ones may be those of a new one.
-        let is_installed = more
+        let is_installed = flags
             .installation
             .as_ref()
             .is_some_and(|name| !name.is_empty());

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use alloy_server::State;
-use alloy_server::internal::ports_tried;
+use alloy_server::{State, ports_tried};
 use alloy_system::spawn;
 use tokio::sync::watch;
 

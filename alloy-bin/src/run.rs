@@ -2,7 +2,7 @@
 //! stop.
 
 use alloy_component::WriterName;
-use alloy_formats::telemetry::write_metrics;
+use alloy_formats::telemetry::{Collect, Page, write_metrics};
 use alloy_server::sockets::widest_address;
 use std::io;
 use std::net::SocketAddr;
@@ -18,23 +18,20 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::advertise;
-use crate::cli::{MoreFlags, RunFlags};
+use crate::cli::RunFlags;
 use crate::first_configuration::FirstConfiguration;
-use crate::graph::{Hints, Host, LOOK_EVERY, Settings, watch};
-use crate::http_client;
 use crate::keeping::Keeping;
-use crate::logging::Logs;
-use crate::open_files;
-use crate::outbox::UnownedLogs;
-use crate::ownership::{self, ClusterFlags, Joined, Links};
 use crate::readiness;
-use crate::server::{self, Divert, Listener};
 use crate::service_manager::ServiceManager;
-use crate::storage;
-use crate::telemetry::{Collect, Page};
-use alloy_server::internal::{leave_work_to, refuse_other_sites};
-use alloy_system::internal::OwnThread;
-use alloy_system::{Fault, finished, inherit, report_panics, set_fault, spawn, supervise};
+use alloy_delivery::UnownedLogs;
+use alloy_graph::logging::Logs;
+use alloy_graph::{Hints, Host, LOOK_EVERY, Settings, watch};
+use alloy_ownership::{ClusterFlags, Joined, Links, StartOptions};
+use alloy_server::{Divert, Listener, leave_work_to, refuse_other_sites};
+use alloy_system::{
+    Fault, OwnThread, finished, inherit, open_files, report_panics, set_fault, spawn, storage,
+    supervise,
+};
 
 /// The maximum time that a leaving agent waits for other members to claim its keys. After it, the
 /// agent stops anyway.
@@ -64,47 +61,43 @@ const IN_MEMORY: Fault = Fault::notice(
 );
 
 /// Runs the agent until it is asked to stop.
-pub fn run(flags: RunFlags) -> anyhow::Result<ExitCode> {
-    run_with(flags, MoreFlags::default())
-}
-
-pub(crate) fn run_with(flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode> {
-    if let Some(bytes) = more.memory_budget {
+pub(crate) fn run(flags: RunFlags) -> anyhow::Result<ExitCode> {
+    if let Some(bytes) = flags.memory_budget {
         alloy_system::memory::Budget::set_shared(bytes);
     }
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
         .context("cannot start the runtime")?;
-    let result = runtime.block_on(serve(flags, more));
+    let result = runtime.block_on(serve(flags));
     // A hanging disk must not keep the process alive: all important data has been synced by now.
     runtime.shutdown_timeout(Duration::from_secs(1));
     result
 }
 
-async fn serve(mut flags: RunFlags, mut more: MoreFlags) -> anyhow::Result<ExitCode> {
+async fn serve(mut flags: RunFlags) -> anyhow::Result<ExitCode> {
     let mut signals = Signals::new()?;
 
     // 1. Check everything that can be checked without changing anything.
     flags.left_out.apply();
-    let format = more.format.clone().in_cluster(flags.cluster.enabled);
+    let format = flags.format.clone().in_cluster(flags.cluster.enabled);
     format.apply(&flags.config)?;
     // The name is a label of the agent's metrics, which the handover must not change.
     let cluster_name = flags.cluster.name.clone();
-    more.handover.take_if(|_| flags.cluster.enabled);
-    let keeping = Keeping::take_from(&flags, &mut more);
-    if let Some(address) = &more.handover {
-        more.installation = Some(address.apply(&mut flags.cluster));
+    flags.handover.take_if(|_| flags.cluster.enabled);
+    let keeping = Keeping::take_from(&mut flags);
+    if let Some(address) = &flags.handover {
+        flags.installation = Some(address.apply(&mut flags.cluster));
     }
     let hostname = hostname();
-    let previous = more
+    let previous = flags
         .previous_storage
         .as_ref()
         .filter(|folder| storage::was_used(folder));
     if let Some(previous) = previous {
         flags.storage.clone_from(previous);
     }
-    let first = FirstConfiguration::load(&flags, &more, &hostname)?;
+    let first = FirstConfiguration::load(&flags, &hostname)?;
     let Settings {
         logging,
         http,
@@ -113,10 +106,10 @@ async fn serve(mut flags: RunFlags, mut more: MoreFlags) -> anyhow::Result<ExitC
     let logs = Arc::new(Logs::start(&logging)?);
     report_panics();
     open_files::raise_limit();
-    let initial_size = more.initial_size()?;
+    let initial_size = flags.initial_size()?;
     let (front, tail) = (
-        Arc::new(server::Front::new(http)),
-        Arc::new(server::Tail::new(live_debugging)),
+        Arc::new(alloy_server::Front::new(http)),
+        Arc::new(alloy_server::Tail::new(live_debugging)),
     );
 
     // 2. Open the port and the storage, and join the cluster. The node sees the other members, but owns nothing yet.
@@ -141,53 +134,50 @@ async fn serve(mut flags: RunFlags, mut more: MoreFlags) -> anyhow::Result<ExitC
     }
     // This also checks the format of what was taken back.
     let _locked = storage::open(&flags.storage)?;
-    flags.limit_logs(&more)?;
+    flags.limit_logs()?;
     set_fault(
         &IN_MEMORY,
         is_in_memory(&flags.storage).then(|| flags.storage.display()),
     );
-    let (mut cluster, shared_port) = cluster_flags(&flags, &more, address);
-    match &more.optional_keys_file {
+    let (mut cluster, shared_port) = cluster_flags(&flags, address);
+    match &flags.optional_keys_file {
         // For older agents, the chart can name the file in both flags.
         Some(file) if is_missing(file) => _ = cluster.keys_file.take_if(|named| named == file),
         Some(file) => cluster.keys_file = Some(file.clone()),
         None => {}
     }
-    let zone_labels = crate::zones::set_up(&mut cluster, &more).await?;
+    let zone_labels = crate::zones::set_up(&mut cluster, &flags).await?;
+    let is_unnamed = !cluster.enabled && cluster.node_name.as_deref().is_none_or(str::is_empty);
     let Joined {
         ownership,
-        mut member,
+        member,
         links,
-    } = ownership::start(&cluster, &hostname, shared_port).await?;
-    member.set_optional_keys(more.optional_keys_file.as_deref(), &flags.storage);
-    if let Some(name) = more.installation.as_deref().filter(|name| !name.is_empty()) {
-        member.set_installation(name);
-    }
-    if more.handover.is_some() {
-        member.set_handover_only();
-    }
-    if is_first_start {
-        ownership.set_initial_size(initial_size);
-        if more.handover.is_none() {
-            member.set_newcomer();
-        }
-    }
-    ownership.set_backlog_wait(more.backlog_wait);
-    if !more.backlog_copies {
-        ownership.turn_off_copies();
-    }
-    ownership.set_zone_labels(zone_labels);
-    if !more.balance {
-        ownership.stop_balancing();
-    }
-    if !cluster.enabled && cluster.node_name.as_deref().is_none_or(str::is_empty) {
+    } = alloy_ownership::start(StartOptions {
+        flags: cluster,
+        hostname: hostname.clone(),
+        http: shared_port,
+        storage: Some(flags.storage.clone()),
+        optional_keys_file: flags.optional_keys_file.clone(),
+        installation: flags.installation.clone().filter(|name| !name.is_empty()),
+        is_handover_only: flags.handover.is_some(),
+        // A member whose storage was used before has seen its cluster run.
+        initial_size: if is_first_start { initial_size } else { 1 },
+        // An agent that only hands over has its own work, which need not wait for others.
+        is_newcomer: is_first_start && flags.handover.is_none(),
+        backlog_wait: flags.backlog_wait,
+        has_backlog_copies: flags.backlog_copies,
+        zone_labels,
+        is_balancing: flags.balance,
+        has_storage_room: alloy_delivery::logs_have_room,
+    })
+    .await?;
+    if is_unnamed {
         WriterName::set_with_id(&ownership, &flags.storage);
-    } else if more.handover.is_none() && !cluster_name.is_empty() {
+    } else if flags.handover.is_none() && !cluster_name.is_empty() {
         WriterName::set_in_cluster(&ownership, &cluster_name);
     }
-    ownership.set_storage_probe(crate::outbox::logs_have_room);
     if ownership.has_cluster() {
-        alloy_system::internal::storage_watch::start(flags.storage.clone());
+        alloy_system::storage_watch::start(flags.storage.clone());
     }
 
     // 3. Create the components, and the server that shows them.
@@ -205,26 +195,26 @@ async fn serve(mut flags: RunFlags, mut more: MoreFlags) -> anyhow::Result<ExitC
         }
     };
     let graph = Arc::new(first.build(host, settings).await?);
-    if more.staged_rollout {
-        graph.stage_rollouts(more.trial_time);
+    if flags.staged_rollout {
+        graph.stage_rollouts(flags.trial_time);
     }
     let unowned_logs = UnownedLogs::new(flags.storage.clone()).with_suspension(graph.suspension());
     let unowned_logs = Arc::new(unowned_logs);
     let support = (!flags.disable_support_bundle).then(|| {
         let recent_log = Box::new(Logs::recent);
-        Arc::new(server::Support {
+        Arc::new(alloy_server::Support {
             flags: flags.shown,
             recent_log,
             started: Instant::now(),
         })
     });
-    let state = Arc::new(server::State {
+    let state = Arc::new(alloy_server::State {
         ready: AtomicBool::new(false),
         collectors: vec![
             graph.clone(),
             Arc::new(ownership.clone()),
             Arc::new(BuildInfo),
-            Arc::new(server::ProcessMetrics),
+            Arc::new(alloy_server::ProcessMetrics),
             unowned_logs.clone(),
         ],
         components: graph.clone(),
@@ -233,8 +223,8 @@ async fn serve(mut flags: RunFlags, mut more: MoreFlags) -> anyhow::Result<ExitC
         support,
         reload: graph.clone(),
         #[cfg(feature = "ui")]
-        lag: server::LagHistory::default(),
-        pages: http_client::in_memory_page,
+        lag: alloy_server::LagHistory::default(),
+        pages: alloy_http::in_memory_page,
     });
     let shown = Arc::downgrade(&state);
     let own_page = Arc::new(move || {
@@ -243,15 +233,17 @@ async fn serve(mut flags: RunFlags, mut more: MoreFlags) -> anyhow::Result<ExitC
             .map(|state| state.page())
             .unwrap_or_default()
     });
-    let _own_page = http_client::serve_in_memory(http_client::OWN_PAGE, own_page);
+    let _own_page = alloy_http::serve_in_memory(alloy_http::OWN_PAGE, own_page);
     let (stop_server, stop_member, stop_graph) = (
         CancellationToken::new(),
         CancellationToken::new(),
         CancellationToken::new(),
     );
-    let routes = more.ui_path_prefix.apply(server::router(state.clone()));
-    more.allowed_hosts.push(hostname);
-    let routes = refuse_other_sites(more.allowed_hosts, routes);
+    let routes = flags
+        .ui_path_prefix
+        .apply(alloy_server::router(state.clone()));
+    flags.allowed_hosts.push(hostname);
+    let routes = refuse_other_sites(flags.allowed_hosts, routes);
     let mut serving = Some(http_thread.handle().spawn(inherit(listener.serve(
         leave_work_to(Handle::current(), routes),
         front,
@@ -263,7 +255,7 @@ async fn serve(mut flags: RunFlags, mut more: MoreFlags) -> anyhow::Result<ExitC
         let (graph, stop) = (graph.clone(), stop_graph.clone());
         async move { graph.run(stop).await }
     }));
-    let watching = more.watch.then(|| {
+    let watching = flags.watch.then(|| {
         let graph = graph.clone();
         supervise("watching the configuration", move || {
             let graph = graph.clone();
@@ -275,7 +267,7 @@ async fn serve(mut flags: RunFlags, mut more: MoreFlags) -> anyhow::Result<ExitC
         unowned_logs.clone().follow()
     });
     let keeper = keeping.map(|keeping| keeping.start(&flags.storage, &ownership));
-    let losses = Arc::new(server::SavedLosses::open(&flags.storage));
+    let losses = Arc::new(alloy_server::SavedLosses::open(&flags.storage));
     let saving = supervise("saving the list of losses", {
         let (losses, state) = (losses.clone(), state.clone());
         move || {
@@ -292,7 +284,7 @@ async fn serve(mut flags: RunFlags, mut more: MoreFlags) -> anyhow::Result<ExitC
         let state = state.clone();
         move || {
             let state = state.clone();
-            async move { server::LagHistory::follow(&state).await }
+            async move { alloy_server::LagHistory::follow(&state).await }
         }
     });
 
@@ -335,11 +327,11 @@ async fn serve(mut flags: RunFlags, mut more: MoreFlags) -> anyhow::Result<ExitC
     manager.tell("STOPPING=1");
     state.ready.store(false, Ordering::Relaxed);
     // After an exit of its own, the agent is started again on the same volume.
-    let is_ephemeral = more.is_storage_ephemeral && signal.is_some();
+    let is_ephemeral = flags.is_storage_ephemeral && signal.is_some();
     if is_ephemeral {
         ownership.set_storage_ephemeral();
     }
-    ownership.begin_leaving(tokio::time::Instant::now() + more.leave_timeout);
+    ownership.begin_leaving(tokio::time::Instant::now() + flags.leave_timeout);
     let mut undelivered_records = None;
     let handing_over = async {
         if !ownership.hand_over(HAND_OVER_PATIENCE).await {
@@ -438,11 +430,7 @@ async fn ended(task: Option<JoinHandle<()>>) {
 
 /// Returns the cluster's flags with the addresses that depend on the machine, and the address at which the cluster shares
 /// the port of the HTTP server.
-fn cluster_flags(
-    flags: &RunFlags,
-    more: &MoreFlags,
-    http: SocketAddr,
-) -> (ClusterFlags, SocketAddr) {
+fn cluster_flags(flags: &RunFlags, http: SocketAddr) -> (ClusterFlags, SocketAddr) {
     let mut cluster = flags.cluster.clone().with_storage(&flags.storage);
     let shared = widest_address(&flags.listen)
         .map_or(http, |widest| SocketAddr::new(widest.ip(), http.port()));
@@ -457,7 +445,7 @@ fn cluster_flags(
             .unwrap_or(shared)
             .ip()
             .is_unspecified();
-        let found = match &more.advertise_interfaces[..] {
+        let found = match &flags.advertise_interfaces[..] {
             [] if has_no_route && listens_everywhere => advertise::usual_address(),
             [] => None,
             interfaces => advertise::address_of(interfaces),

@@ -10,11 +10,11 @@ use std::time::Duration;
 use rustix::time::{ClockId, clock_gettime};
 
 /// The connection to the service manager that has started the agent, if there is one.
-pub struct ServiceManager(Option<UnixDatagram>);
+pub(crate) struct ServiceManager(Option<UnixDatagram>);
 
 impl ServiceManager {
     /// Connects to the service manager that the environment names.
-    pub fn from_environment() -> ServiceManager {
+    pub(crate) fn from_environment() -> ServiceManager {
         let Some(name) = std::env::var_os("NOTIFY_SOCKET") else {
             return ServiceManager(None);
         };
@@ -28,14 +28,14 @@ impl ServiceManager {
     }
 
     /// Sends lines such as `READY=1`.
-    pub fn tell(&self, lines: &str) {
+    pub(crate) fn tell(&self, lines: &str) {
         if let Some(Err(error)) = self.0.as_ref().map(|socket| socket.send(lines.as_bytes())) {
             tracing::warn!(%error, lines, "cannot send a notification to the service manager");
         }
     }
 
     /// Reports that the configuration is being loaded, and then the result.
-    pub async fn reloading(&self, reload: impl Future<Output = Result<(), String>>) {
+    pub(crate) async fn reloading(&self, reload: impl Future<Output = Result<(), String>>) {
         let now = clock_gettime(ClockId::Monotonic);
         self.tell(&format!(
             "RELOADING=1\nMONOTONIC_USEC={}",
@@ -52,7 +52,7 @@ impl ServiceManager {
 
     /// Reports regularly that the agent is alive, twice as often as required. Returns at once if
     /// the service manager expects no reports.
-    pub async fn watchdog(self: std::sync::Arc<Self>) {
+    pub(crate) async fn watchdog(self: std::sync::Arc<Self>) {
         let number = |name| {
             std::env::var(name)
                 .ok()

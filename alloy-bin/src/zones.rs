@@ -2,19 +2,19 @@
 
 use alloy_ownership::{ClusterFlags, ZoneLabels};
 
-use crate::cli::MoreFlags;
+use crate::cli::RunFlags;
 
 /// Returns the labels that name the zones of targets. With `--cluster.kubernetes-zones`, this also sets the member's zone,
 /// unless it has one.
 pub(crate) async fn set_up(
     cluster: &mut ClusterFlags,
-    more: &MoreFlags,
+    flags: &RunFlags,
 ) -> anyhow::Result<ZoneLabels> {
     if !cluster.enabled {
         return Ok(ZoneLabels::default());
     }
-    let mut labels = more.zone_labels.clone();
-    if more.kubernetes_zones {
+    let mut labels = flags.zone_labels.clone();
+    if flags.kubernetes_zones {
         labels.push(kubernetes::set_up(&mut cluster.zone).await?);
     } else if cluster.zone.is_empty() && labels.iter().any(|label| !label.is_empty()) {
         tracing::warn!(

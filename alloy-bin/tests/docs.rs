@@ -12,10 +12,10 @@ mod examples;
 mod flags;
 
 use alloy_bin::components::registrations;
-use alloy_bin::config::{Asked, AskedBody, Body, Decode, What, asked};
-use alloy_bin::http_client::HttpClientOptions;
-use alloy_bin::logging::Logging;
-use alloy_bin::server::HttpBlock;
+use alloy_config::{Asked, AskedBody, Body, Decode, What, asked};
+use alloy_graph::logging::Logging;
+use alloy_http::HttpClientOptions;
+use alloy_server::HttpBlock;
 use tidy::{Page, is_walked_through, pages, quoted, report};
 
 use self::arguments::compare;

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use alloy_bin::formats::{delimited, put_bytes, put_varint};
+use alloy_formats::{delimited, put_bytes, put_varint};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {

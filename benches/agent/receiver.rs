@@ -6,9 +6,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use alloy_bin::telemetry::STALE_NAN;
 use alloy_bin::testing::messages::{PushRequest, Sample, WriteRequest, WriteRequest2};
 use alloy_bin::testing::server::{Body, Handler, HangUp, Server, answer};
+use alloy_formats::telemetry::STALE_NAN;
 use anyhow::Context as _;
 use http::{HeaderMap, HeaderValue, Request, Response};
 use http_body_util::BodyExt as _;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use alloy_bin::telemetry::STALE_NAN;
 use alloy_bin::testing::Recorded;
+use alloy_formats::telemetry::STALE_NAN;
 
 use super::receiver::{Stretch, is_of_page};
 

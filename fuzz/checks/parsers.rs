@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use alloy_formats::telemetry::{OtlpBatch, Signal};
 use alloy_formats::{RemoteWriteVersion, read_remote_write};
 use alloy_otlp::{
-    ThriftProtocol, check_otlp, jaeger_packet_to_otlp, jaeger_protobuf_to_otlp,
-    jaeger_thrift_within, otlp_from_json, zipkin_json_to_otlp, zipkin_protobuf_to_otlp,
+    ThriftProtocol, jaeger_packet_to_otlp, jaeger_protobuf_to_otlp, jaeger_thrift_within,
+    zipkin_json_to_otlp, zipkin_protobuf_to_otlp,
 };
+use alloy_otlp_core::{check_otlp, otlp_from_json};
 use alloy_ottl::{Conditions, ErrorMode, Statements, filter, transform};
 use alloy_template::Template;
 

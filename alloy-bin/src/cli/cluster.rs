@@ -12,9 +12,9 @@ use serde_json::Value;
 
 use super::print;
 use super::table::table;
-use crate::config::{ShownUrl, decode_statements, stdlib};
-use crate::http_client::{HttpClient, HttpClientOptions, escape, parse_url, read};
-use crate::syntax::{Sources, Span, parse};
+use alloy_config::syntax::{Sources, Span, parse};
+use alloy_config::{ShownUrl, decode_statements, stdlib};
+use alloy_http::{HttpClient, HttpClientOptions, escape, parse_url, read};
 
 pub(super) const AFTER_HELP: &str = "\
 Examples:

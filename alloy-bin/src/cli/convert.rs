@@ -10,8 +10,8 @@ use std::sync::Arc;
 use anyhow::{Context, bail, ensure};
 use clap::{Args, ValueEnum};
 
-use crate::config::decode_text;
-use crate::syntax::{Diagnostics, Sources};
+use alloy_config::decode_text;
+use alloy_config::syntax::{Diagnostics, Sources};
 
 /// The maximum size of an original, as of every configuration.
 const FILE_BYTES_MAX: u64 = 32 << 20;
@@ -184,10 +184,10 @@ enum Purpose {
 }
 
 #[cfg(feature = "convert")]
-use alloy_convert::internal::Conversion;
+use alloy_convert::Conversion;
 
 #[cfg(feature = "convert")]
-impl alloy_convert::internal::Machine for Converter {
+impl alloy_convert::Machine for Converter {
     fn find(&self, glob: &Path) -> Result<Vec<PathBuf>, String> {
         let pattern = alloy_component::files::Pattern::new(&glob.to_string_lossy(), "");
         Ok(pattern.map_err(|error| error.to_string())?.files())
@@ -214,7 +214,7 @@ struct Conversion {
 impl Converter {
     #[cfg(feature = "convert")]
     fn convert(&self, path: &Path, text: &str, sources: &mut Sources) -> Conversion {
-        use alloy_convert::internal::{Clustering, Format, Options, convert};
+        use alloy_convert::{Clustering, Format, Options, convert};
 
         let absolute = std::path::absolute(path).unwrap_or_default();
         let options = Options {
@@ -243,7 +243,7 @@ impl Converter {
 
     #[cfg(not(feature = "convert"))]
     fn convert(&self, path: &Path, _text: &str, sources: &mut Sources) -> Conversion {
-        use crate::syntax::{Diagnostic, Span};
+        use alloy_config::syntax::{Diagnostic, Span};
 
         let span = Span {
             source: sources.add(name_of(path), ""),
@@ -311,5 +311,5 @@ fn report(diagnostics: &Diagnostics, sources: &Sources) -> String {
         }
         report.push('\n');
     }
-    crate::config::with_shown_urls(&report).into_owned()
+    alloy_config::with_shown_urls(&report).into_owned()
 }

@@ -1,9 +1,9 @@
 //! The differences from Grafana Alloy that change what is stored, and the places in a configuration where they apply.
 //! `docs/guides/from-alloy.md` has the same table.
 
-use crate::config::references;
-use crate::syntax::ast::{Block, Statement};
-use crate::syntax::{Diagnostic, Sources, Span, parse};
+use alloy_config::references;
+use alloy_config::syntax::ast::{Block, Statement};
+use alloy_config::syntax::{Diagnostic, Sources, Span, parse};
 
 /// The condition under which a difference applies to a block.
 enum When {

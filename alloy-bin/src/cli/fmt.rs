@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 
-use crate::syntax::{Sources, format};
+use alloy_config::syntax::{Sources, format};
 
 pub(super) const AFTER_HELP: &str = "\
 Examples:

@@ -4,16 +4,16 @@
 use clap::Args;
 
 use crate::components::registrations;
-use crate::config::known_elsewhere;
-use crate::graph::leave_out;
+use alloy_config::known_elsewhere;
+use alloy_graph::leave_out;
 
 /// The components that are left out.
 #[derive(Debug, Clone, Default, Args)]
-pub struct LeftOut {
+pub(crate) struct LeftOut {
     /// Leave out these components of Alloy, such as pyroscope.ebpf, although the configuration has them: what they would
     /// collect is missing.
     #[arg(long = "config.leave-out", value_name = "NAME,...", value_delimiter = ',', value_parser = name)]
-    pub names: Vec<String>,
+    pub(crate) names: Vec<String>,
 }
 
 impl LeftOut {

@@ -38,9 +38,7 @@ mod table;
 pub(crate) mod test;
 mod validate;
 
-pub use left_out::LeftOut;
-pub(crate) use run::MoreFlags;
-pub use run::RunFlags;
+pub(crate) use run::RunFlags;
 
 use std::ffi::OsString;
 use std::io::Write as _;
@@ -51,7 +49,7 @@ use anyhow::Context as _;
 use clap::builder::BoolishValueParser;
 use clap::{ArgAction, CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::tools::Tool;
+use crate::tools::{ready, wal};
 
 /// A telemetry agent that works as a cluster and runs Grafana Alloy's configuration.
 #[derive(Debug, Parser)]
@@ -86,12 +84,7 @@ Exit codes:
 enum Command {
     /// Runs the agent.
     #[command(after_help = run::AFTER_HELP)]
-    Run {
-        #[command(flatten)]
-        flags: Box<RunFlags>,
-        #[command(flatten)]
-        more: Box<MoreFlags>,
-    },
+    Run(Box<RunFlags>),
     /// Checks configurations and reports all errors, without running anything.
     #[command(after_help = validate::AFTER_HELP)]
     Validate(validate::Flags),
@@ -125,11 +118,13 @@ enum Command {
     Tools(Tools),
 }
 
-/// The tools. A further variant of [`Tool`] would break programs that match on it.
+/// The tools.
 #[derive(Debug, Subcommand)]
 enum Tools {
-    #[command(flatten)]
-    Public(Tool),
+    /// Waits until an agent is ready. The exit code is 1 if this takes too long.
+    Ready(ready::Flags),
+    /// Inspects a write-ahead log, also while an agent uses it, without changing it.
+    Wal(wal::Flags),
     /// Shows the series in the write-ahead log of a prometheus.remote_write.
     #[command(name = "prometheus.remote_write", subcommand)]
     RemoteWrite(series::Report),
@@ -159,7 +154,7 @@ fn parse(arguments: impl IntoIterator<Item: Into<OsString>>) -> Result<Cli, clap
     let matches = command().try_get_matches_from(arguments)?;
     let shown = flags_shown(&matches);
     let mut cli = Cli::from_arg_matches(&matches)?;
-    if let Command::Run { flags, .. } = &mut cli.command {
+    if let Command::Run(flags) = &mut cli.command {
         flags.shown = shown;
     }
     Ok(cli)
@@ -180,7 +175,7 @@ pub fn main_from(arguments: impl IntoIterator<Item: Into<OsString>>) -> ExitCode
         }
     };
     let result = match cli.command {
-        Command::Run { flags, more } => crate::run::run_with(*flags, *more),
+        Command::Run(flags) => crate::run::run(*flags),
         Command::Validate(flags) => validate::run(&flags),
         Command::Test(flags) => test::run(&flags),
         Command::Cluster(flags) => cluster::run(&flags),
@@ -192,7 +187,8 @@ pub fn main_from(arguments: impl IntoIterator<Item: Into<OsString>>) -> ExitCode
         Command::Completion(flags) => manual::completion(&flags, command()),
         #[cfg(feature = "manual")]
         Command::Man(flags) => manual::man(&flags, command()),
-        Command::Tools(Tools::Public(tool)) => crate::tools::run(&tool),
+        Command::Tools(Tools::Ready(flags)) => ready::run(&flags),
+        Command::Tools(Tools::Wal(flags)) => wal::run(&flags, &mut anstream::stdout().lock()),
         Command::Tools(Tools::RemoteWrite(report)) => series::run(&report),
         Command::Tools(Tools::Refused(command)) => refused::run(&command),
         Command::Tools(Tools::SetAside(command)) => set_aside::run(&command),
@@ -314,7 +310,7 @@ mod tests {
     /// Returns the flags of `alloy run x` with these further arguments, as the pages show them.
     fn shown(arguments: &[&str]) -> Vec<String> {
         match parse([&["alloy", "run", "x"], arguments].concat()).map(|cli| cli.command) {
-            Ok(Command::Run { flags, .. }) => flags.shown,
+            Ok(Command::Run(flags)) => flags.shown,
             other => panic!("{arguments:?}: {other:?}"),
         }
     }
@@ -385,7 +381,7 @@ mod tests {
             let command = parse(["alloy", "run", &bundle, &cluster, "x"])
                 .expect("valid")
                 .command;
-            let Command::Run { flags, .. } = command else {
+            let Command::Run(flags) = command else {
                 panic!("{command:?}")
             };
             assert_eq!(

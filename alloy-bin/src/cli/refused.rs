@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use alloy_delivery::internal::{Entry, Protocol, RefusedFolder, Selection};
-use alloy_delivery::{Piece, Rejection};
+use alloy_delivery::{Entry, Piece, Protocol, RefusedFolder, Rejection, Selection};
 use alloy_formats::telemetry::Labels;
 use alloy_formats::{
     RemoteWriteVersion, decompress, is_remote_write_2, read_loki_push, read_remote_write,

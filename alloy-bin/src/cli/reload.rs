@@ -6,7 +6,7 @@ use clap::Args;
 
 use super::cluster::Agent;
 use super::print;
-use crate::http_client::escape;
+use alloy_http::escape;
 
 pub(super) const AFTER_HELP: &str = "\
 Examples:

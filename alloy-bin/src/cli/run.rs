@@ -8,11 +8,11 @@ use std::time::Duration;
 use anyhow::Context as _;
 use clap::Args;
 
-use crate::config::{ByteSize, parse_duration};
 use crate::handover_address::HandoverAddress;
-use crate::outbox::MaxSize;
-use crate::ownership::{BACKLOG_WAIT, ClusterFlags};
-use alloy_delivery::internal::{keep_tenth_free, limit_logs_on_volume};
+use alloy_delivery::{MaxSize, keep_tenth_free, limit_logs_on_volume};
+use alloy_go_compat::duration::parse_duration;
+use alloy_go_compat::size::ByteSize;
+use alloy_ownership::ClusterFlags;
 use alloy_server::PathPrefix;
 
 use super::convert::FormatFlags;
@@ -67,48 +67,39 @@ Exit codes:
 
 /// Flags of `alloy run`.
 #[derive(Debug, Args)]
-pub struct RunFlags {
+pub(crate) struct RunFlags {
     /// The configuration: a file, or a folder with *.alloy files.
-    pub config: PathBuf,
+    pub(crate) config: PathBuf,
     /// Components of Alloy to leave out, although the configuration has them and this agent does not.
     #[command(flatten)]
-    pub left_out: LeftOut,
+    pub(crate) left_out: LeftOut,
     /// The folder for write-ahead logs and positions.
     #[arg(
         long = "storage.path",
         value_name = "DIR",
         default_value = "data-alloy/"
     )]
-    pub storage: PathBuf,
+    pub(crate) storage: PathBuf,
     /// The space for the write-ahead logs of all endpoints together, as a size or a share of the file system such as 80%. WALs
     /// without their own `max_bytes` share it equally [default: 4GiB each, while a tenth of the file system stays free].
     #[arg(long = "storage.max-size", value_name = "SIZE|PERCENT")]
-    pub max_size: Option<MaxSize>,
+    pub(crate) max_size: Option<MaxSize>,
     /// The address of the HTTP server.
     #[arg(
         long = "server.http.listen-addr",
         value_name = "HOST:PORT",
         default_value = "127.0.0.1:12345"
     )]
-    pub listen: String,
+    pub(crate) listen: String,
     /// Disable support bundles (/-/support).
     #[arg(
         long = "server.http.disable-support-bundle",
         alias = "disable-support-bundle"
     )]
-    pub disable_support_bundle: bool,
+    pub(crate) disable_support_bundle: bool,
     /// The cluster.
     #[command(flatten)]
-    pub cluster: ClusterFlags,
-    /// Each flag with its value, as the pages show it.
-    #[arg(skip)]
-    pub shown: Vec<String>,
-}
-
-/// Further flags of `alloy run`. They are apart from [`RunFlags`] because a further field there would break programs that
-/// create it.
-#[derive(Debug, Clone, Args)]
-pub(crate) struct MoreFlags {
+    pub(crate) cluster: ClusterFlags,
     #[command(flatten)]
     pub(crate) format: FormatFlags,
     /// Load the configuration again when its files change. SIGHUP and `alloy reload` work without this.
@@ -208,40 +199,23 @@ pub(crate) struct MoreFlags {
     /// or of the machine's memory, at most 1GiB]. If this is set, the state of components is limited to half as much.
     #[arg(long = "memory.budget", value_name = "SIZE", value_parser = budget)]
     pub(crate) memory_budget: Option<usize>,
+    /// Each flag with its value, as the pages show it.
+    #[arg(skip)]
+    pub(crate) shown: Vec<String>,
 }
 
-impl Default for MoreFlags {
-    fn default() -> Self {
-        MoreFlags {
-            format: FormatFlags::default(),
-            watch: true,
-            staged_rollout: false,
-            trial_time: None,
-            ui_path_prefix: PathPrefix::default(),
-            allowed_hosts: Vec::new(),
-            previous_storage: None,
-            volume_bytes: None,
-            keeps_free: false,
-            is_storage_ephemeral: false,
-            installation: None,
-            optional_keys_file: None,
-            handover: None,
-            handover_name: None,
-            initial_size: None,
-            initial_size_file: None,
-            advertise_interfaces: Vec::new(),
-            balance: true,
-            zone_labels: Vec::new(),
-            kubernetes_zones: false,
-            backlog_wait: BACKLOG_WAIT,
-            backlog_copies: true,
-            leave_timeout: Duration::from_secs(25),
-            memory_budget: None,
+impl RunFlags {
+    /// Makes all logs that are opened from now on share the space of `--storage.max-size`. The storage must exist already.
+    pub(crate) fn limit_logs(&self) -> anyhow::Result<()> {
+        if self.max_size.is_none() || self.keeps_free {
+            keep_tenth_free(&self.storage);
         }
+        let volume_bytes = self.volume_bytes.unwrap_or(u64::MAX);
+        self.max_size.map_or(Ok(()), |size| {
+            limit_logs_on_volume(size, &self.storage, volume_bytes)
+        })
     }
-}
 
-impl MoreFlags {
     /// Returns the number of members with which a new cluster begins.
     pub(crate) fn initial_size(&self) -> anyhow::Result<usize> {
         match (self.initial_size, &self.initial_size_file) {
@@ -315,21 +289,10 @@ fn budget(text: &str) -> Result<usize, &'static str> {
         .ok_or("expected a size such as 256MiB, at least 16MiB")
 }
 
-impl RunFlags {
-    /// Makes all logs that are opened from now on share the space of `--storage.max-size`. The storage must exist already.
-    pub(crate) fn limit_logs(&self, more: &MoreFlags) -> anyhow::Result<()> {
-        if self.max_size.is_none() || more.keeps_free {
-            keep_tenth_free(&self.storage);
-        }
-        let volume_bytes = more.volume_bytes.unwrap_or(u64::MAX);
-        self.max_size.map_or(Ok(()), |size| {
-            limit_logs_on_volume(size, &self.storage, volume_bytes)
-        })
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use clap::FromArgMatches;
+
     use super::*;
 
     #[test]
@@ -337,10 +300,12 @@ mod tests {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let path = folder.path().join("members");
         let size = |flag| {
-            let flags = MoreFlags {
+            let command = RunFlags::augment_args(clap::Command::new("run"));
+            let flags = RunFlags {
                 initial_size: flag,
                 initial_size_file: Some(path.clone()),
-                ..MoreFlags::default()
+                ..RunFlags::from_arg_matches(&command.get_matches_from(["run", "x"]))
+                    .expect("valid")
             };
             flags.initial_size().map_err(|error| format!("{error:#}"))
         };

@@ -13,7 +13,7 @@ use clap::Subcommand;
 
 use super::table::table;
 use crate::tools::stored::samples_of;
-use alloy_relabel::internal::Selector;
+use alloy_relabel::Selector;
 
 /// The most series of a report. Each takes about 400 bytes.
 const SERIES_MAX: usize = 10_000_000;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Instant;
 
-use alloy_delivery::internal::{SetAsideFolder, SetAsideRequest};
+use alloy_delivery::{SetAsideFolder, SetAsideRequest};
 use anyhow::Context;
 use clap::{Args, Subcommand};
 

@@ -9,9 +9,9 @@ use serde::Serialize;
 use super::differences::{Extent, FOLLOWED};
 use super::left_out::LeftOut;
 use crate::components::registrations;
-use crate::graph::Checkup;
 use crate::offline::{Mapping, PathMap, Unchecked, validate};
-use crate::syntax::Severity;
+use alloy_config::syntax::Severity;
+use alloy_graph::Checkup;
 
 pub(super) const AFTER_HELP: &str = "\
 Examples:
@@ -173,7 +173,7 @@ struct Message {
 
 impl Report {
     fn new(path: String, valid: bool, checkup: &Checkup) -> Report {
-        let message = |diagnostic: &crate::syntax::Diagnostic| {
+        let message = |diagnostic: &alloy_config::syntax::Diagnostic| {
             let start = checkup.sources.location(diagnostic.span);
             let end = checkup.sources.location(diagnostic.span.behind());
             Message {

@@ -16,8 +16,8 @@ use tokio::sync::Semaphore;
 use super::parcel::{self, Contents, copy_exactly};
 use super::wire::{self, Answer, Kind, Request, Stream};
 use super::{Keeping, RETRY_INTERVAL};
-use alloy_delivery::internal::{KeptWals, limit_bytes};
-use alloy_ownership::internal::lock;
+use alloy_delivery::{KeptWals, limit_bytes};
+use alloy_ownership::lock;
 use alloy_system::{finished, spawn, spawn_blocking};
 
 const KEPT: &str = ".kept";

@@ -26,8 +26,8 @@ use tokio::time::Instant;
 use self::keeper::Keeper;
 use self::peers::Peers;
 use self::wire::{Answer, Kind, Request};
-use crate::cli::{MoreFlags, RunFlags};
-use crate::ownership::Ownership;
+use crate::cli::RunFlags;
+use alloy_ownership::Ownership;
 use alloy_system::inherit;
 
 /// The longest wait for a keeper that has the parcel and does not give it yet. DNS may be cached for 30 s, so a keeper may
@@ -47,18 +47,18 @@ pub(crate) struct Keeping {
 
 impl Keeping {
     /// Takes the address of the handover out of the flags if they also have a name, so that no cluster is formed.
-    pub(crate) fn take_from(flags: &RunFlags, more: &mut MoreFlags) -> Option<Keeping> {
-        let name = more
+    pub(crate) fn take_from(flags: &mut RunFlags) -> Option<Keeping> {
+        let name = flags
             .handover_name
             .as_ref()
             .filter(|name| !name.is_empty())?;
-        let address = more.handover.take()?;
+        let address = flags.handover.take()?;
         let everywhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, address.port()));
         let name = format!("{} {name}", address.host());
         Some(Keeping {
             name: twox_hash::XxHash3_64::oneshot(name.as_bytes()),
             listen: flags.cluster.gossip_listen.unwrap_or(everywhere),
-            wait: more.backlog_wait,
+            wait: flags.backlog_wait,
             peers: Peers::new(address),
         })
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use alloy_config::syntax::Span;
 use alloy_config::syntax::ast::{Block, ExprKind, Statement};
 use alloy_config::{Scope, Value, evaluate};
-use alloy_graph::internal::Site;
+use alloy_graph::Site;
 
 /// A block and its scope.
 #[derive(Clone)]

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use alloy_component::{Account, Context, Exports, Health, Registration, Removal, Running};
+use alloy_component::{Context, Exports, Health, Registration, Removal, Running};
 use alloy_config::syntax::Diagnostics;
-use alloy_ownership::{ClusterFlags, Ownership};
+use alloy_ownership::{ClusterFlags, Ownership, StartOptions};
+use alloy_system::Account;
 use tokio::runtime::Runtime;
 
 use super::bound_block::BoundBlock;
@@ -29,7 +30,11 @@ impl Builder {
             .build()?;
         // Without a cluster, the address is only a name.
         let (flags, address) = (ClusterFlags::default(), ([127, 0, 0, 1], 12345).into());
-        let joined = runtime.block_on(alloy_ownership::start(&flags, "localhost", address))?;
+        let joined = runtime.block_on(alloy_ownership::start(StartOptions::new(
+            &flags,
+            "localhost",
+            address,
+        )))?;
         Ok(Builder {
             runtime,
             ownership: joined.ownership,

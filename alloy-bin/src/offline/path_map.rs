@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use alloy_config::Value;
-use alloy_graph::internal::{Redirect, Site};
+use alloy_graph::{Redirect, Site};
 
 use super::bound_block::{Argument, BoundBlock};
 

@@ -7,8 +7,7 @@ use std::path::Path;
 use alloy_component::Registration;
 use alloy_config::Value;
 use alloy_config::syntax::{Diagnostic, Diagnostics, Span};
-use alloy_graph::Checkup;
-use alloy_graph::internal::{Redirect, Site, Visitor, check_with};
+use alloy_graph::{Checkup, Redirect, Site, Visitor, check_with};
 use anyhow::ensure;
 use serde::Serialize;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use alloy_component::{LogsReceiver, MetricsReceiver, OtelConsumer};
 use alloy_config::{FromValue, Value};
 use alloy_formats::telemetry::{LogBatch, OtlpBatch, SampleBatch};
-use alloy_process::internal::{LineTrace, tracing_stages};
+use alloy_process::traced::{LineTrace, tracing_stages};
 use alloy_relabel::Rules;
 use anyhow::{Context as _, anyhow};
 use tokio_util::sync::CancellationToken;

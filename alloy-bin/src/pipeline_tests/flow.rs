@@ -2,8 +2,9 @@
 
 mod previews;
 
-use alloy_component::{Flow as ItemFlow, Target};
+use alloy_component::Target;
 use alloy_config::FromValue;
+use alloy_system::Flow as ItemFlow;
 use anyhow::{Context as _, bail, ensure};
 
 use super::execution::{Batch, execute, passed_on};
@@ -13,7 +14,6 @@ use super::record::{Clock, Kind, Pairs, Record};
 use super::statements;
 use super::test_file::{Data, Expectation, Input, Setting};
 use super::vocabulary::Vocabulary;
-use crate::components::prometheus;
 use crate::offline::Builder;
 
 /// The receiving components that run in tests, because they need no network and no storage.
@@ -80,7 +80,7 @@ struct Visit {
     /// The reason why it could not work on its data.
     failure: Option<String>,
     /// The state of a scraping component that has had pages.
-    pages: Option<prometheus::scrape::Preview>,
+    pages: Option<alloy_prometheus::scrape::Preview>,
 }
 
 impl Flow {
@@ -467,15 +467,15 @@ struct StoppedClock;
 
 impl StoppedClock {
     fn at(clock: Clock) -> Self {
-        alloy_system::internal::fix_clock(clock.ns() as u64);
-        alloy_ottl::internal::fix_clock(clock.ns());
+        alloy_system::fix_clock(clock.ns() as u64);
+        alloy_ottl::fix_clock(clock.ns());
         StoppedClock
     }
 }
 
 impl Drop for StoppedClock {
     fn drop(&mut self) {
-        alloy_system::internal::fix_clock(0);
-        alloy_ottl::internal::fix_clock(0);
+        alloy_system::fix_clock(0);
+        alloy_ottl::fix_clock(0);
     }
 }

@@ -5,7 +5,7 @@ use std::fmt;
 
 use alloy_config::syntax::Span;
 use alloy_config::syntax::ast::Block;
-use alloy_process::internal::{Effect as StageEffect, LineState, LineTrace};
+use alloy_process::traced::{Effect as StageEffect, LineState, LineTrace};
 use alloy_relabel::Rules;
 
 use super::nodes::{Node, Nodes};

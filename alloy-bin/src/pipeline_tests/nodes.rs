@@ -9,7 +9,7 @@ use alloy_component::{
 use alloy_config::syntax::{Diagnostics, Sources};
 use alloy_config::{FromValue, Value, did_you_mean, references};
 use alloy_formats::telemetry::{LogBatch, OtlpBatch, SampleBatch};
-use alloy_graph::internal::{Redirect, Site, Visitor, check_with};
+use alloy_graph::{Redirect, Site, Visitor, check_with};
 use anyhow::{anyhow, bail};
 use async_trait::async_trait;
 

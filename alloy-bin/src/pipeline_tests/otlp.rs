@@ -2,7 +2,7 @@
 //! fields, so that the grouping into messages does not matter.
 
 use alloy_formats::telemetry::{OtlpBatch, Signal};
-use alloy_otlp::{otlp_from_json, otlp_to_json};
+use alloy_otlp_core::{otlp_from_json, otlp_to_json};
 use serde_json::Value as Json;
 
 use super::execution::Batch;

@@ -13,7 +13,7 @@ use super::record::{Clock, Kind, Record};
 use super::text_file::TextFile;
 use super::yaml::{self, Content, Error, Fields, Node};
 use crate::offline::{Mapping, PathMap};
-use alloy_relabel::internal::Selector;
+use alloy_relabel::Selector;
 
 /// The most lines of one input. Each line is kept once for each stage.
 const LINES_MAX: usize = 100_000;

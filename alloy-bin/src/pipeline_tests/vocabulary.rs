@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use alloy_config::did_you_mean;
 
-use alloy_relabel::internal::Selector;
+use alloy_relabel::Selector;
 
 /// The words of some texts.
 #[derive(Default)]

@@ -4,8 +4,8 @@
 use std::sync::LazyLock;
 
 use alloy_formats::{
-    Histograms, Item, Outline, PagePart, PageSink, ProtobufParser, Statement, TextFormat,
-    TextParser, parse_protobuf, parse_text,
+    Histograms, Item, PagePart, PageSink, ProtobufParser, Statement, TextFormat, TextParser,
+    parse_protobuf, parse_text,
 };
 use regex::Regex;
 
@@ -16,7 +16,6 @@ use regex::Regex;
 /// Panics if only one of them accepts the page, or if their results differ.
 pub fn check_text(page: &[u8]) {
     for format in [TextFormat::Prometheus, TextFormat::OpenMetrics] {
-        check_outline(page, format);
         // Invalid UTF-8 is found before other errors in the same part.
         let is_text = std::str::from_utf8(page).is_ok();
         check_parts(page, || {
@@ -40,44 +39,6 @@ pub fn check_text(page: &[u8]) {
                 panic!("{format:?} {page:?}: the parser says {seen:?}, the grammar {expected:?}")
             }
         }
-    }
-}
-
-/// Reads the page, and one with other values, by the page's outline. The parser must find the same series and values.
-fn check_outline(page: &[u8], format: TextFormat) {
-    let Some(outline) = Outline::new(page, format) else {
-        return;
-    };
-    let changed: Vec<u8> = page
-        .iter()
-        .map(|byte| if *byte == b'1' { b'2' } else { *byte })
-        .collect();
-    let read = |page: &[u8]| {
-        let (mut series, mut points) = (Vec::new(), Vec::new());
-        let parsed = parse_text(page, format, &mut |item| {
-            if let Item::Series(one) = item {
-                series.push((one.name.to_owned(), format!("{:?}", one.labels)));
-                points.push((one.timestamp_ms.unwrap_or(i64::MIN), one.value.to_bits()));
-            }
-        });
-        parsed.expect("an outline reads only valid pages");
-        (series, points)
-    };
-    let series = read(page).0;
-    for (page, is_same) in [(page, true), (&changed, false)] {
-        let points = outline.points(page, |timestamp_ms| Some(timestamp_ms.unwrap_or(i64::MIN)));
-        assert!(points.is_some() || !is_same, "a page has its own outline");
-        let Some(points) = points else { continue };
-        let points = points
-            .into_iter()
-            .map(|(time, value)| (time, value.to_bits()))
-            .collect();
-        assert_eq!(
-            (series.clone(), points),
-            read(page),
-            "{}",
-            String::from_utf8_lossy(page)
-        );
     }
 }
 

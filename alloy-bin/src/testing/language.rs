@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use alloy_config::syntax::ast::{File, Statement};
 use alloy_config::syntax::{Diagnostics, Sources, Span, format, parse};
-use alloy_config::{Body, ByteSize, Decode, Scope, Secret, Value};
+use alloy_config::{Body, Decode, Scope, Secret, Value};
 use alloy_config::{decode_statements, evaluate, references, stdlib};
+use alloy_go_compat::size::ByteSize;
 
 /// A secret that must not appear in any output.
 pub const PLANTED: &str = "pl4nted-s3cret";

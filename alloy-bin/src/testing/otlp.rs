@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use alloy_formats::telemetry::{OtlpBatch, Signal};
 use alloy_formats::{Compression, unpack};
-use alloy_otlp::{
+use alloy_otlp_core::{
     Deltas, Packing, PrometheusOptions, Resource, check_otlp, join_otlp, join_packed,
     otlp_from_json, otlp_part, otlp_to_loki, packed_plain_bytes, print_otlp, split_packed,
 };

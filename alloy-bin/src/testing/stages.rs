@@ -4,9 +4,10 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream};
+use alloy_go_compat::time::TimeFormat;
 use alloy_process::stages::{
     Cri, Json, LabelSource, Logfmt, Mapping, Match, Multiline, OnDuplicate, OnFailure, Pipeline,
-    Regex, Replace, Selector, Stage, TimeFormat, Timestamp,
+    Regex, Replace, Selector, Stage, Timestamp,
 };
 
 /// Returns pipelines that together contain every stage that reads a line.

@@ -10,7 +10,7 @@ use clap::Args;
 use http::{Request, StatusCode};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::http_client::{HttpClient, HttpClientOptions, parse_url, read};
+use alloy_http::{HttpClient, HttpClientOptions, parse_url, read};
 
 const PAUSE: Duration = Duration::from_millis(500);
 
@@ -19,7 +19,7 @@ const ANSWER_BYTES_MAX: usize = 16 << 10;
 
 /// Flags of `alloy tools ready`.
 #[derive(Debug, Args)]
-pub struct Flags {
+pub(crate) struct Flags {
     /// The address of the agent, or a whole URL that returns 200 when it is ready.
     #[arg(default_value = "http://127.0.0.1:12345/-/ready")]
     url: String,
@@ -35,7 +35,7 @@ pub struct Flags {
 ///
 /// # Errors
 /// The last answer or error, if the agent was not ready in time.
-pub fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
     let mut url = flags.url.clone();
     if parse_url(&url).map_err(anyhow::Error::msg)?.path() == "/" {
         url = format!("{}/-/ready", url.trim_end_matches('/'));

@@ -9,8 +9,7 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use alloy_delivery::Piece;
-use alloy_delivery::internal::PieceReader;
+use alloy_delivery::{Piece, PieceReader};
 use alloy_formats::telemetry::STALE_NAN;
 use alloy_wal::{
     ConsumerEntry, CursorsState, Inspection, Item, SegmentEntry, SegmentReport, SegmentState,
@@ -30,7 +29,7 @@ const HEAD: Style = Style::new().bold();
 
 /// Flags of `alloy tools wal`.
 #[derive(Debug, Args)]
-pub struct Flags {
+pub(crate) struct Flags {
     #[command(subcommand)]
     command: Command,
 }
@@ -75,7 +74,7 @@ struct Dump {
 ///
 /// # Errors
 /// An error if a directory or file cannot be read, or the output cannot be written.
-pub fn run(flags: &Flags, out: &mut dyn Write) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(flags: &Flags, out: &mut dyn Write) -> anyhow::Result<ExitCode> {
     closed_is_fine(match &flags.command {
         Command::Stats(place) => report_each(place, stats, out),
         Command::Verify(place) => report_each(place, verify, out),

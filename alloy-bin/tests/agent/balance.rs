@@ -4,10 +4,10 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 
-use alloy_bin::telemetry::STALE_NAN;
 use alloy_bin::testing::process::{Flags, Process, Start, free_addresses};
 use alloy_bin::testing::wait::until_async;
 use alloy_bin::testing::{Counts, Receiver, Recorded};
+use alloy_formats::telemetry::STALE_NAN;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 

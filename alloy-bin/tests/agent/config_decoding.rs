@@ -1,10 +1,12 @@
 //! Blocks become structs, and all that is wrong with a block is said at once.
 
-use alloy_bin::config::{
-    Body, ByteSize, Capsule, CapsuleType, ConversionError, Decode, FromValue, Scope, Secret, Value,
+use alloy_config::syntax::ast::Statement;
+use alloy_config::syntax::{Sources, Span, parse};
+use alloy_config::{
+    Body, Capsule, CapsuleType, ConversionError, Decode, FromValue, Scope, Secret, Value,
     decode_block, decode_statements,
 };
-use alloy_bin::syntax::{Sources, Span, ast::Statement, parse};
+use alloy_go_compat::size::ByteSize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -157,7 +159,7 @@ fn a_block_becomes_a_struct() {
     assert_eq!(arguments.action, Action::Drop);
     assert_eq!(
         arguments.anything,
-        Value::object([("a", Value::Number(alloy_bin::config::Number::Int(1)))])
+        Value::object([("a", Value::Number(alloy_config::Number::Int(1)))])
     );
     assert!(
         arguments

@@ -1,7 +1,7 @@
 //! What expressions mean.
 
-use alloy_bin::config::{Scope, Secret, Value, evaluate, references, stdlib};
-use alloy_bin::syntax::{Diagnostics, Sources, parse, parse_expression};
+use alloy_config::syntax::{Diagnostics, Sources, parse, parse_expression};
+use alloy_config::{Scope, Secret, Value, evaluate, references, stdlib};
 use std::sync::Arc;
 
 fn scope() -> Scope {

@@ -4,10 +4,10 @@
 use std::path::Path;
 
 use alloy_bin::components::registrations;
-use alloy_bin::config::unknown_component;
-use alloy_bin::graph::{Checked, Host};
-use alloy_bin::ownership::{self, ClusterFlags};
 use alloy_bin::testing::Scripted;
+use alloy_config::unknown_component;
+use alloy_graph::{Checked, Host};
+use alloy_ownership::{ClusterFlags, StartOptions};
 use regex::Regex;
 
 const TARGETS: &str = r#"[{"__address__": "127.0.0.1:1"}]"#;
@@ -69,11 +69,14 @@ async fn every_component_is_made_of_a_configuration_for_alloy() {
             path = storage.path().join("main.alloy");
             std::fs::write(&path, text.replace("http://SERVER", &server.url())).expect("writable");
         }
-        let ownership =
-            ownership::start(&ClusterFlags::default(), "host", ([127, 0, 0, 1], 1).into())
-                .await
-                .expect("nobody is asked")
-                .ownership;
+        let ownership = alloy_ownership::start(StartOptions::new(
+            &ClusterFlags::default(),
+            "host",
+            ([127, 0, 0, 1], 1).into(),
+        ))
+        .await
+        .expect("nobody is asked")
+        .ownership;
         let host = Host {
             storage: storage.path().to_owned(),
             ownership,

@@ -16,8 +16,6 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use alloy_bin::components::registrations;
-use alloy_bin::graph::{Checked, Graph, Host};
-use alloy_bin::ownership::{self, ClusterFlags};
 use alloy_bin::testing::wait::eventually;
 use alloy_bin::testing::{Answer, Random, Receiver};
 use alloy_component::{Component, Context, ExportType, Fanout, Registration};
@@ -26,6 +24,8 @@ use alloy_formats::telemetry::{
     Collect as _, Labels, LogBatch, LogEntry, LogStream, OtlpBatch, Page, Profile, ProfileBatch,
     ProfileContent, SampleBatch, Signal,
 };
+use alloy_graph::{Checked, Graph, Host};
+use alloy_ownership::{ClusterFlags, StartOptions};
 use alloy_server::Components as _;
 use alloy_testing::otlp::message;
 
@@ -358,8 +358,12 @@ impl World {
                 .replace("ADDRESS", &endpoint.address().to_string()),
         )
         .expect("writable");
-        let started =
-            ownership::start(&ClusterFlags::default(), "host", ([127, 0, 0, 1], 1).into()).await;
+        let started = alloy_ownership::start(StartOptions::new(
+            &ClusterFlags::default(),
+            "host",
+            ([127, 0, 0, 1], 1).into(),
+        ))
+        .await;
         let (storage, ownership) = (
             folder.path().to_owned(),
             started.expect("nobody is asked").ownership,

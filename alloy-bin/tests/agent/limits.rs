@@ -4,9 +4,9 @@ use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 
 use alloy_bin::components::registrations;
-use alloy_bin::formats::compress;
 use alloy_bin::testing::process::{Flags, Process, Start, free_addresses};
 use alloy_bin::testing::wait::{PATIENCE, until};
+use alloy_formats::compress;
 
 const BUDGET_BYTES: usize = 16 << 20;
 const HTTP: &str = "http {\nlisten_address = \"127.0.0.1\"\nlisten_port = PORT\n}\nforward_to = []";

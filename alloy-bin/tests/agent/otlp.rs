@@ -10,12 +10,13 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use alloy_bin::components::registrations;
-use alloy_bin::formats::{Compression, check_otlp, print_otlp, unpack};
-use alloy_bin::graph::Checked;
-use alloy_bin::telemetry::Signal;
 use alloy_bin::testing::Receiver;
 use alloy_bin::testing::process::{Flags, Process, Start, free_addresses};
 use alloy_bin::testing::wait::until;
+use alloy_formats::telemetry::Signal;
+use alloy_formats::{Compression, unpack};
+use alloy_graph::Checked;
+use alloy_otlp_core::{check_otlp, print_otlp};
 
 /// The time after which a test has hung.
 const PATIENCE: Duration = Duration::from_secs(60);

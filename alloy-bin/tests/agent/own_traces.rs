@@ -185,8 +185,7 @@ fn a_tracing_block_stands_alone_at_the_top_and_leads_somewhere() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let path = folder.path().join("main.alloy");
         std::fs::write(&path, text).expect("writable");
-        let checked =
-            alloy_bin::graph::check(&path, &alloy_bin::components::registrations(), "host");
+        let checked = alloy_graph::check(&path, &alloy_bin::components::registrations(), "host");
         let found = checked.result().err().unwrap_or_default();
         assert!(
             found.contains(error) && found.is_empty() == error.is_empty(),

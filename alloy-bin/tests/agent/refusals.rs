@@ -6,10 +6,10 @@ use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use alloy_bin::formats::decompress;
-use alloy_bin::http_client::{HttpClient, HttpClientOptions};
 use alloy_bin::testing::process::{Flags, Process, Start, free_addresses};
 use alloy_bin::testing::wait::until_async;
+use alloy_formats::decompress;
+use alloy_http::{HttpClient, HttpClientOptions};
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::{BodyExt as _, Full};

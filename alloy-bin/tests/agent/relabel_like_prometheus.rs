@@ -10,11 +10,12 @@ use std::net::{SocketAddr, TcpStream};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use alloy_bin::config::{Body, Decode, Scope, decode_statements};
-use alloy_bin::relabel::{LabelSet, Rules};
-use alloy_bin::syntax::{Sources, ast::Statement, parse};
 use alloy_bin::testing::Random;
 use alloy_bin::testing::process::free_addresses;
+use alloy_config::syntax::ast::Statement;
+use alloy_config::syntax::{Sources, parse};
+use alloy_config::{Body, Decode, Scope, decode_statements};
+use alloy_relabel::{LabelSet, Rules};
 use serde_json::{Value, json};
 
 const JOBS: usize = 400;

@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock, Mutex};
 
 use alloy_bin::components::registrations;
-use alloy_bin::config::{AskedBody, Fallback, What};
-use alloy_bin::graph::Checked;
 use alloy_bin::testing::process::{Flags, Process, free_addresses};
 use alloy_bin::testing::server::{Body, Handler, HangUp, Server, answer};
 use alloy_bin::testing::wait::{PATIENCE, until};
+use alloy_config::{AskedBody, Fallback, What};
+use alloy_graph::Checked;
 
 mod ordinary_ways;
 

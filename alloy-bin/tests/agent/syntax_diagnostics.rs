@@ -1,6 +1,6 @@
 //! The exact text of messages about text that can't be parsed.
 
-use alloy_bin::syntax::{Diagnostic, Diagnostics, Severity, Sources, Span, parse};
+use alloy_config::syntax::{Diagnostic, Diagnostics, Severity, Sources, Span, parse};
 
 fn check(text: &str, expected: &str) {
     let mut sources = Sources::default();

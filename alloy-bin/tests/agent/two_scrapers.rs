@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Duration;
 
-use alloy_bin::telemetry::STALE_NAN;
 use alloy_bin::testing::process::{Flags, Process, Start, free_addresses};
 use alloy_bin::testing::wait::until_async;
 use alloy_bin::testing::{Answer, Behaviour, Receiver, Targets};
+use alloy_formats::telemetry::STALE_NAN;
 use serde_json::json;
 
 /// With so many targets, some of each kind move.

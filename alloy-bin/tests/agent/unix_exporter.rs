@@ -8,8 +8,8 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use alloy_bin::formats::{Item, Statement, TextFormat, parse_text};
 use alloy_bin::testing::process::{Flags, Process, Start, free_addresses, get};
+use alloy_formats::{Item, Statement, TextFormat, parse_text};
 
 /// The time after which a test has hung.
 const PATIENCE: Duration = Duration::from_secs(30);

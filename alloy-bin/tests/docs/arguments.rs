@@ -4,7 +4,9 @@
 //! block inside, `batch` > `max_size`. What a block does not list itself may stand in the section of another page that
 //! its own section has a link to: the block of the same name, or the one that the link's anchor names.
 
-use alloy_bin::config::{AskedBody, ByteSize, Fallback, What, parse_duration};
+use alloy_config::{AskedBody, Fallback, What};
+use alloy_go_compat::duration::parse_duration;
+use alloy_go_compat::size::ByteSize;
 use tidy::{Page, quoted, resolve};
 
 /// Accepted for the sake of Alloy's configurations, without an effect: its content needs no words.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use alloy_bin::components::registrations;
-use alloy_bin::graph::check;
+use alloy_graph::check;
 use regex::Regex;
 use tidy::{Code, root};
 

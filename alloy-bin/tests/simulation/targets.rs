@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::{LazyLock, OnceLock};
 
-use alloy_bin::scraping::Slots;
-use alloy_bin::telemetry::Target;
 use alloy_cluster::Key;
+use alloy_component::Target;
+use alloy_scraping::Slots;
 use serde_json::json;
 
 use crate::evidence::{Scrape, Stream};

@@ -3,18 +3,18 @@
 
 use std::collections::BTreeSet;
 
-use alloy_component::{Account, Target};
+use alloy_component::Target;
 use alloy_config::{Decode, FromValue, Value, decode_block};
 use alloy_formats::telemetry::{Labels, LogBatch, TENANT_LABEL};
+use alloy_system::Account;
 use anyhow::{Context as _, anyhow, ensure};
 
 use super::{Detail, Flow};
-use crate::components::{loki, prometheus};
 use crate::pipeline_tests::execution::Batch;
 use crate::pipeline_tests::journey;
 use crate::pipeline_tests::record::{Pairs, Record};
 use crate::tools::stored::{samples_of, streams_of};
-use alloy_relabel::internal::Selector;
+use alloy_relabel::Selector;
 
 impl Flow {
     /// Scrapes the selected targets of a `prometheus.scrape` once.
@@ -32,7 +32,9 @@ impl Flow {
         );
         let mut pages = match self.visits[index].pages.take() {
             Some(pages) => pages,
-            None => prometheus::scrape::Preview::new(self.decode(index)?, &self.hostname, &id),
+            None => {
+                alloy_prometheus::scrape::Preview::new(self.decode(index)?, &self.hostname, &id)
+            }
         };
         let mut targets = self.targets(index)?;
         let mut keys = BTreeSet::new();
@@ -142,7 +144,7 @@ impl Flow {
 
     /// Encodes lines as `loki.write` does, and keeps what its endpoints would read.
     pub(super) fn write_lines(&mut self, index: usize, batches: &[Batch]) -> anyhow::Result<()> {
-        let arguments: loki::write::Arguments = self.decode(index)?;
+        let arguments: alloy_loki::write::Arguments = self.decode(index)?;
         let mut records = Vec::new();
         for batch in batches {
             let Batch::Lines(batch) = batch else { continue };
@@ -176,7 +178,7 @@ impl Flow {
 
     /// Encodes samples as `prometheus.remote_write` does, and keeps what each endpoint would read.
     pub(super) fn write_samples(&mut self, index: usize, batches: &[Batch]) -> anyhow::Result<()> {
-        let arguments: prometheus::remote_write::Arguments = self.decode(index)?;
+        let arguments: alloy_prometheus::remote_write::Arguments = self.decode(index)?;
         let site = journey::Site::of(&self.nodes, index);
         let external = self.nodes.all[index].block.value("external_labels");
         let external = Pairs::from_value(&external.unwrap_or(Value::Null)).unwrap_or_default();

@@ -4,8 +4,9 @@ use tokio::task::{JoinSet, LocalSet};
 
 use super::*;
 use alloy_bin::testing::process::free_addresses;
-use alloy_component::{Account, Balance, Flow, has_receiver};
+use alloy_component::has_receiver;
 use alloy_config::Value;
+use alloy_system::{Account, Balance, Flow};
 
 const ITEMS: u64 = 3;
 

@@ -2,11 +2,11 @@
 //! a statement copies a value of each item to its resource, as users do. `BATCHING_SEED` sets the seed.
 
 use alloy_component::{
-    ConsumeError, Consumer, Flow, LogsReceiver, MetricsReceiver, OtelConsumer, ProfilesReceiver,
-    export,
+    ConsumeError, Consumer, LogsReceiver, MetricsReceiver, OtelConsumer, ProfilesReceiver, export,
 };
 use alloy_config::Value;
 use alloy_otlp_core::{Attributes, for_each_otlp_item};
+use alloy_system::Flow;
 use serde_json::json;
 
 use super::*;

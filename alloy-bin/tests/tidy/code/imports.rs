@@ -27,9 +27,8 @@ const ORDER: [(&str, &[&str]); 2] = [
             "rollout",
             "files",
             "backlogs relay",
-            "inspection placement service",
+            "inspection options placement service",
             "driver start",
-            "internal released",
         ],
     ),
 ];

@@ -9,13 +9,6 @@ use tidy::root;
 use super::text::rust_files;
 use super::{component_files, report};
 
-/// The dependencies that break a rule, each with the released path that forces it.
-const EXCEPTIONS: [(&str, &str, &str); 1] = [(
-    "alloy-otelcol",
-    "alloy-processors",
-    "alloy_otelcol::processor_batch and the other processors",
-)];
-
 /// Libraries for I/O, by the first word of their names.
 const NOT_IN_BASE: [&str; 9] = [
     "axum", "h2", "hickory", "hyper", "libc", "mio", "nix", "rustix", "tokio",
@@ -41,11 +34,7 @@ type Workspace = BTreeMap<String, Crate>;
 
 #[test]
 fn crates_use_only_lower_layers() {
-    let mut expected = Vec::new();
-    for (user, used, _released_path) in EXCEPTIONS {
-        expected.push(format!("{user} -> {used}"));
-    }
-    assert_eq!(forbidden_dependencies(&workspace()), expected);
+    assert_eq!(forbidden_dependencies(&workspace()), [""; 0]);
 }
 
 #[test]
@@ -56,6 +45,7 @@ fn a_forbidden_dependency_is_found() {
         ("alloy-formats", "alloy-cluster"),
         ("alloy-delivery", "alloy-loki"),
         ("alloy-docker", "alloy-prometheus"),
+        ("alloy-component", "alloy-http"),
     ] {
         let mut workspace = workspace();
         workspace
@@ -132,6 +122,8 @@ fn forbidden_dependencies(workspace: &Workspace) -> Vec<String> {
             let is_forbidden = match (member.layer, used_layer) {
                 (Layer::Outside, _) => false,
                 (_, Some(Layer::Components)) => true,
+                // Each crate that defines a component would wait for the compilation of the HTTP client.
+                _ if (name.as_str(), used.as_str()) == ("alloy-component", "alloy-http") => true,
                 // Tests of the base may use the runtime, such as the helpers in alloy-testing.
                 (Layer::Base, _) if !member.dependencies.contains(used) => false,
                 (Layer::Base, Some(layer)) => layer != Layer::Base,

@@ -7,6 +7,7 @@
 mod accounts;
 mod imports;
 mod layers;
+mod one_path;
 mod text;
 
 use std::fmt::Write as _;

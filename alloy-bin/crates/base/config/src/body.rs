@@ -351,7 +351,6 @@ impl<'a> Body<'a> {
     }
 
     /// Returns true if the blocks of this name have to be decoded so that they have no effect.
-    #[doc(hidden)]
     pub fn is_turned_off(&self, block: &str) -> bool {
         self.scope.is_turned_off(block)
     }
@@ -376,7 +375,6 @@ impl<'a> Body<'a> {
     }
 
     /// Returns true if the attribute is set, but its reader got the default, because the value is invalid or not known yet.
-    #[doc(hidden)]
     pub fn is_unread(&self, name: &str) -> bool {
         let Some(attribute) = attributes(self.statements, name).next() else {
             return false;

@@ -63,7 +63,7 @@ mod value;
 pub use value::{Function, FunctionError, Number, Value};
 
 mod object;
-pub use object::Object;
+pub use object::{Object, Pairs, Texts};
 
 mod capsule;
 pub use capsule::{Capsule, CapsuleType, Shared};
@@ -116,14 +116,13 @@ pub use body::{
 mod from_value;
 pub use from_value::{ConversionError, FromValue};
 
-pub use alloy_go_compat::duration::{format_duration, parse_duration};
-pub use alloy_go_compat::size::ByteSize;
-
 mod text;
 pub use text::{decode_text, decode_text_lossy};
 
 mod unsupported;
-pub use unsupported::{always, check_backoff, ignore_with_warning, only, positive, refused};
+pub use unsupported::{
+    always, at_least, check_backoff, default_for_zero, ignore_with_warning, only, positive, refused,
+};
 
 mod suggest;
 pub use suggest::did_you_mean;
@@ -134,15 +133,5 @@ pub use known_elsewhere::{known_elsewhere, unknown_component};
 mod yaml;
 pub use yaml::from_yaml;
 
-/// Items for the agent's own crates, which are no API.
-#[doc(hidden)]
-pub mod internal {
-    pub use super::object::{Pairs, Texts};
-    pub use super::unsupported::{at_least, default_for_zero};
-}
-
 #[cfg(test)]
 mod as_in_alloy;
-
-// Released names.
-pub use unsupported::ignore_with_warning as meaningless;

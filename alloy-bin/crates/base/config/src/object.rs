@@ -23,11 +23,9 @@ enum Content {
 type Field = (Arc<str>, Value);
 
 /// Names with their texts, sorted by name. No name occurs twice.
-#[doc(hidden)]
 pub type Pairs<'a> = [(&'a str, &'a str)];
 
 /// The origin of an object whose fields are computed on demand.
-#[doc(hidden)]
 pub trait Texts: Any + Send + Sync {
     /// Calls `take` exactly once. The pairs are the same each time.
     fn compute(&self, take: &mut dyn FnMut(&Pairs<'_>));
@@ -54,7 +52,6 @@ impl Object {
     /// Creates an object that computes its fields.
     ///
     /// NOTE: The methods that borrow a value store all fields. Code that reads many targets uses [`Object::texts`].
-    #[doc(hidden)]
     pub fn computed(texts: impl Texts) -> Self {
         Object(Content::Computed {
             texts: Box::new(texts),
@@ -63,7 +60,6 @@ impl Object {
     }
 
     /// Returns the origin of the fields, if they are computed.
-    #[doc(hidden)]
     #[inline]
     pub fn texts(&self) -> Option<&dyn Texts> {
         match &self.0 {

@@ -65,7 +65,6 @@ impl Scope {
 
     /// Makes the blocks of this name have no effect, in this scope and in all inside it. Their decoder asks
     /// [`Body::is_turned_off`](crate::Body::is_turned_off).
-    #[doc(hidden)]
     pub fn turn_off(&mut self, block: &'static str) {
         self.turned_off.push(block);
     }

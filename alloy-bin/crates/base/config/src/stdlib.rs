@@ -6,7 +6,7 @@ use super::from_value::{FromValue, assign};
 use super::object::Object;
 use super::scope::Scope;
 use super::value::{Function, FunctionError, Number, Value};
-use alloy_go_compat::internal::{to_lower, to_upper};
+use alloy_go_compat::case::{to_lower, to_upper};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

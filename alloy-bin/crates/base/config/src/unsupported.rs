@@ -71,7 +71,6 @@ pub fn positive(body: &mut Body<'_>, name: &str, default: Duration) -> Duration 
 
 /// Reads an attribute for which Alloy accepts zero, although zero cannot work. Zero counts as the default, with
 /// a warning.
-#[doc(hidden)]
 pub fn default_for_zero<T: FromValue + PartialEq + Clone>(
     body: &mut Body<'_>,
     name: &str,
@@ -91,7 +90,6 @@ pub fn default_for_zero<T: FromValue + PartialEq + Clone>(
 
 /// Returns an upper bound that is not below its lower bound, because Alloy accepts such pairs. Raising a bound
 /// that the block sets causes a warning.
-#[doc(hidden)]
 pub fn at_least<T: PartialOrd>(
     body: &mut Body<'_>,
     (min_name, min): (&str, T),

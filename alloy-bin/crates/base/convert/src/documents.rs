@@ -6,11 +6,10 @@ use alloy_config::syntax::{self, Sources};
 
 use crate::findings::{Findings, Level};
 use crate::flags::Flags;
-use crate::internal::{Format, Options};
 use crate::value::{Context, Value};
 use crate::variables::Variables;
-use crate::vmagent;
 use crate::yaml::{self, Node, Place, WEIGHT_MAX};
+use crate::{Format, Options, vmagent};
 
 /// The most files of a conversion. Together they may be as large as one.
 const FILES_MAX: usize = 10_000;

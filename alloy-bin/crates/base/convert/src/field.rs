@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use alloy_config::format_duration;
+use alloy_go_compat::duration::format_duration;
 
 use crate::output::{Block, Expression};
 use crate::section::Section;

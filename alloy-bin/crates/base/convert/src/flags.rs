@@ -1,11 +1,10 @@
 //! The command line of the other program, as `--extra-args` gives it.
 
 use crate::findings::{Findings, Level};
-use crate::internal::Format;
 use crate::output::{Block, Expression};
 use crate::variables::seems_to_have_variable;
-use crate::vmagent;
 use crate::yaml::Place;
+use crate::{Format, vmagent};
 
 /// The flags of one program.
 struct Known {

@@ -1,8 +1,8 @@
-//! Converts configurations of Prometheus, vmagent and Promtail into the agent's language. The crate has no API.
+//! Converts configurations of Prometheus, vmagent and Promtail into the agent's language.
 //!
 //! | file | purpose |
 //! | --- | --- |
-//! | `internal.rs` | the steps of a conversion |
+//! | `conversion.rs` | the steps of a conversion |
 //! | `documents.rs` | the original, and the files that it includes |
 //! | `flags.rs` | the command line of the other program |
 //! | `variables.rs` | environment variables, which become calls of `sys.env` |
@@ -20,6 +20,7 @@
 #![forbid(unsafe_code)]
 
 mod cloud;
+mod conversion;
 mod discovery;
 mod documents;
 mod field;
@@ -37,8 +38,7 @@ mod variables;
 mod vmagent;
 mod yaml;
 
-#[doc(hidden)]
-pub mod internal;
+pub use conversion::{Check, Clustering, Conversion, Format, Machine, Options, convert};
 
 #[cfg(test)]
 mod tests;

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use alloy_config::syntax::{Diagnostics, Sources};
 
-use crate::internal::Format::{self, Prometheus, Promtail, Vmagent};
-use crate::internal::{Clustering, Machine, Options, convert};
+use crate::Format::{Prometheus, Promtail, Vmagent};
+use crate::{Clustering, Format, Machine, Options, convert};
 
 mod moving;
 

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use alloy_config::{ByteSize, parse_duration};
+use alloy_go_compat::duration::parse_duration;
+use alloy_go_compat::size::ByteSize;
 
 /// Reads a duration. Prometheus also has years, weeks and days, in this order.
 pub(crate) fn duration(text: &str) -> Option<Duration> {

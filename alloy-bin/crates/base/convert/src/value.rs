@@ -4,11 +4,11 @@ use std::path::Path;
 
 use crate::findings::{Findings, Level};
 use crate::flags::Flags;
-use crate::internal::{Format, Options};
 use crate::output::Expression;
 use crate::section::Section;
 use crate::variables::{Variables, has_variable_of_vmagent, seems_to_have_variable};
 use crate::yaml::{Content, Node, Place};
+use crate::{Format, Options};
 
 /// The state that all values of a file share.
 pub(crate) struct Context<'a> {

@@ -11,7 +11,6 @@
 //! allow a comma after the last label.
 
 mod comment;
-mod outline;
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -19,7 +18,6 @@ use std::ops::Range;
 use memchr::{memchr, memchr_iter, memchr2, memchr3, memrchr};
 
 use self::comment::Line;
-pub use self::outline::Outline;
 use super::label_float;
 use super::page_item::{AllItems, Item, LabelPair, NORMAL_NAN, PagePart, PageSink, Series};
 use crate::telemetry::{Exemplar, Extras, Labels, MetricType};

@@ -84,7 +84,7 @@ pub use by_hash::ByHash;
 pub use compression::{Compression, UnpackError, unpack, unpack_within};
 pub use content_type::{ContentTypeError, Escaping, Format, Protocol, accept_header};
 pub use elements::{json_elements, protobuf_elements};
-pub use exposition::{Outline, ParseError, TextFormat, TextParser, parse_text, parse_text_into};
+pub use exposition::{ParseError, TextFormat, TextParser, parse_text, parse_text_into};
 pub use exposition_protobuf::{
     Histograms, ProtobufError, ProtobufParser, parse_protobuf, parse_protobuf_into,
 };
@@ -92,7 +92,6 @@ pub use go_json::{go_json, go_number};
 pub use hex::{hex, unhex};
 pub use json_text::{lenient_json, mended_json};
 pub use label_float::write_float as write_label_float;
-#[doc(hidden)]
 pub use line_list::{LineList, join_streams};
 pub use loki_json::read_loki_json;
 pub use loki_push::{LOKI_PUSH_HEADERS, LokiPushEncoder};
@@ -114,8 +113,6 @@ pub use series_list::{SeriesKey, SeriesList};
 pub use series_table::SeriesTable;
 pub use shared_values::SharedValues;
 pub use snappy::{Splice, SpliceError, compress, decompress, decompressed_len, join};
-#[doc(hidden)]
 pub use spares::Spares;
 pub use split::{Part, split};
-#[doc(hidden)]
 pub use stream_sections::compress_streams;

@@ -19,7 +19,6 @@ use crate::protobuf::tag::delimited;
 pub(super) const DISORDER_MS: i64 = 10 * 60_000;
 
 /// A decompressed push request.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct LineList {
     plain: Vec<u8>,
@@ -40,7 +39,6 @@ struct Line {
 
 /// Joins compressed push requests to one that names each stream once. Loki reports only the errors of the last
 /// occurrence of a stream.
-#[doc(hidden)]
 pub fn join_streams(blocks: &[Bytes]) -> Result<Bytes, SpliceError> {
     if let Some(joined) = join_sections(blocks) {
         return Ok(joined);

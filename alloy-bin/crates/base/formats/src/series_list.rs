@@ -32,13 +32,11 @@ impl SeriesKey {
     }
 
     /// Returns the result of [`SeriesKey::metric`] for the metric with this name.
-    #[doc(hidden)]
     pub fn hash_metric(name: &str) -> u64 {
         XxHash64::oneshot(0, name.as_bytes())
     }
 
     /// Returns a hash of all labels.
-    #[doc(hidden)]
     pub fn labels(self) -> u64 {
         self.labels
     }

@@ -11,7 +11,6 @@ const USES_MAX: usize = 1024;
 
 /// The values that no thread uses now. A value for each thread would cost far more, because the work of a runtime moves
 /// through all of its threads, also the idle ones.
-#[doc(hidden)]
 pub struct Spares<T>(Mutex<Kept<T>>);
 
 struct Kept<T> {

@@ -41,7 +41,6 @@ struct Section<'a> {
 }
 
 /// Compresses a piece of a push request for [`join_streams`](crate::join_streams).
-#[doc(hidden)]
 pub fn compress_streams(plain: &[u8]) -> Vec<u8> {
     let is_large = plain.len() >= Fields::of(plain).count() * STREAM_BYTES_MIN;
     let block = is_large.then(|| with_sections(plain)).flatten();

@@ -1,7 +1,6 @@
 //! Upper and lower case as in Go's `strings`: each character becomes exactly one character.
 
 /// Returns the text in lower case. A final sigma gets no special form.
-#[doc(hidden)]
 pub fn to_lower(text: &str) -> String {
     let lower = |c: char| match c {
         'İ' => 'i',
@@ -11,7 +10,6 @@ pub fn to_lower(text: &str) -> String {
 }
 
 /// Returns the text in upper case. A letter such as `ß`, whose upper case has several characters, stays.
-#[doc(hidden)]
 pub fn to_upper(text: &str) -> String {
     let upper = |c: char| single(c, c.to_uppercase());
     text.chars().map(upper).collect()

@@ -7,10 +7,10 @@
 //! | [`float`], [`quote`] | numbers as texts; texts in quotes, and their escapes | `strconv` |
 //! | [`duration`], [`size`] | `1h30m` and `10MiB`; `quantity.rs` has their grammar | `time`, `alecthomas/units` |
 //! | [`time`] | layouts such as `2006-01-02`, directives such as `%Y`, and the calendar | `time` |
-//! | `number.rs` | texts as numbers | `strconv` |
-//! | `case.rs` | upper and lower case | `strings` |
+//! | [`number`] | texts as numbers | `strconv` |
+//! | [`case`] | upper and lower case | `strings` |
 //! | [`address`] | `host:port` and `:port` | `net` |
-//! | `network.rs` | IP addresses, and networks such as `10.0.0.0/8` | `net` |
+//! | [`network`] | IP addresses, and networks such as `10.0.0.0/8` | `net` |
 //!
 //! The tests compare each module with a table that Go has written (`fixtures/generate.go`), and list the intended
 //! differences. This crate reads no clock, and does no I/O except that `jiff` looks up time zones.
@@ -18,25 +18,17 @@
 #![forbid(unsafe_code)]
 
 pub mod address;
-mod case;
+pub mod case;
 pub mod duration;
 pub mod float;
-mod network;
-mod number;
+pub mod network;
+pub mod number;
 mod quantity;
 pub mod quote;
 pub mod regex;
 pub mod size;
 pub mod sprintf;
 pub mod time;
-
-/// Items for the agent's own crates, which are no API.
-#[doc(hidden)]
-pub mod internal {
-    pub use super::case::{to_lower, to_upper};
-    pub use super::network::{Network, parse_ip};
-    pub use super::number::{parse_float, parse_int};
-}
 
 #[cfg(test)]
 mod tables;

@@ -6,14 +6,12 @@ use std::net::{IpAddr, Ipv6Addr};
 const MAPPED_BITS: u32 = 96;
 
 /// Reads an address like `net.ParseIP`.
-#[doc(hidden)]
 pub fn parse_ip(text: &str) -> Option<IpAddr> {
     text.parse().ok().as_ref().map(IpAddr::to_canonical)
 }
 
 /// A network such as `10.0.0.0/8`.
 #[derive(Debug, Clone, Copy)]
-#[doc(hidden)]
 pub struct Network {
     /// Any address of the network. One of IPv4 is mapped.
     base: Ipv6Addr,

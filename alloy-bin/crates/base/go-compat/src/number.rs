@@ -6,7 +6,6 @@ const MANTISSA_BITS: i64 = 52;
 const EXPONENT_MIN: i64 = -1074;
 
 /// Reads a whole number like `strconv.ParseInt`. Base 0 is that of a prefix such as `0x`, and allows underscores.
-#[doc(hidden)]
 pub fn parse_int(text: &str, base: u32) -> Option<i64> {
     if base != 0 {
         let is_known = (2..=36).contains(&base);
@@ -25,7 +24,6 @@ pub fn parse_int(text: &str, base: u32) -> Option<i64> {
 }
 
 /// Reads a number like `strconv.ParseFloat`. One that is too large for a double is refused.
-#[doc(hidden)]
 pub fn parse_float(text: &str) -> Option<f64> {
     let usual = text.parse::<f64>().ok();
     if usual.is_some_and(f64::is_finite) {

@@ -11,14 +11,12 @@ use alloy_formats::telemetry::{OtlpBatch, Signal};
 use alloy_formats::wire::Fields;
 
 /// The attributes that are labels in any usual configuration of Loki. Records that differ in them are in different streams.
-#[doc(hidden)]
 pub const STREAM_ATTRIBUTES: [&str; 2] = ["service.name", "k8s.namespace.name"];
 
 /// Returns the same records with fewer resources and scopes. Messages of other signals stay as they are.
 ///
 /// IMPORTANT: records that may be in one stream keep their order, because Loki refuses lines that are too far behind. So
 /// a resource joins only the last one of its service, and a scope only the one before it.
-#[doc(hidden)]
 pub fn join_equal_resources(batch: &OtlpBatch) -> OtlpBatch {
     if batch.signal != Signal::Logs {
         return batch.clone();

@@ -17,7 +17,6 @@ const ELEMENT_BYTES: usize = 192;
 const SMALL_BYTES: usize = 16 << 10;
 
 /// The memory that components may need for a message, beside the message itself.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Expansion {
     /// The bytes for the items and for the copies of the message.

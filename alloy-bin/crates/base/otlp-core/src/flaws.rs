@@ -8,7 +8,6 @@ use alloy_formats::telemetry::{AHEAD_MS_MAX, OtlpBatch, Signal};
 use alloy_formats::wire::{Field, Fields};
 
 /// A message without its flawed items, and their numbers.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct Screened {
     /// The other items. Those that its consumers drop are reported to the sender of the whole message.
@@ -20,7 +19,6 @@ pub struct Screened {
 }
 
 /// Removes the flawed items of a message that was checked before. Returns `None` if there are none.
-#[doc(hidden)]
 pub fn screen_otlp(batch: &OtlpBatch, now_ms: i64) -> Option<Screened> {
     let latest_ms = u64::try_from(now_ms + AHEAD_MS_MAX).unwrap_or_default();
     let mut screen = Screen {

@@ -12,7 +12,6 @@ use alloy_formats::telemetry::{OtlpBatch, Signal};
 use alloy_formats::wire::Field;
 
 /// A decompressed piece.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct ItemList {
     packing: Packing,
@@ -20,7 +19,6 @@ pub struct ItemList {
 }
 
 /// Hashes that tell which items belong together.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ItemKey {
     /// The service, and for a point also the name, type and temporality of its metric.

@@ -62,19 +62,20 @@ pub use build::{
     NewResource, NewScope, NewValue, new_otlp_logs, new_otlp_metrics,
 };
 pub use edit::{OtlpEditor, OtlpResource, edit_otlp, for_each_otlp_item, for_each_otlp_resource};
-pub use expansion::{expanded_otlp_bytes, otlp_expands_beyond};
+pub use equal_resources::{STREAM_ATTRIBUTES, join_equal_resources};
+pub use expansion::{Expansion, expanded_otlp_bytes, otlp_expands_beyond};
+pub use flaws::{Screened, screen_otlp};
 pub use from_loki::{loki_to_otlp, loki_to_otlp_resources};
 pub use from_prometheus::prometheus_to_otlp;
 pub use group::{group_otlp, group_otlp_metrics, hash_otlp_spans};
 pub use item::OtlpItem;
-#[doc(hidden)]
 pub use item_list::{ItemKey, ItemList};
 pub use json::{OtlpJsonError, otlp_from_json};
 pub use loki::otlp_to_loki;
 pub use packing::{
     PackedRequest, Packing, join_packed, packed_as_json, packed_plain_bytes, split_packed,
 };
-pub use part::{count_otlp_items, first_resource, join_otlp, otlp_part};
+pub use part::{count_otlp_items, first_resource, fitting_otlp_parts, join_otlp, otlp_part};
 pub use print::{print_otlp, print_start_of_otlp};
 pub use prometheus::{
     Additions, Cumulated, Deltas, PrometheusOptions, Resource, ResourcePoints, Translated, Writer,
@@ -90,15 +91,6 @@ pub mod encoded {
     pub use crate::attributes::put_pair;
     pub use crate::build::put_text;
     pub use crate::value::all;
-}
-
-/// Items for the agent's other crates. They are no API, and may change in any version.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::equal_resources::{STREAM_ATTRIBUTES, join_equal_resources};
-    pub use crate::expansion::Expansion;
-    pub use crate::flaws::{Screened, screen_otlp};
-    pub use crate::part::fitting_otlp_parts;
 }
 
 /// The maximum nesting of messages. Decoders in C++, Python and Rust accept 100 levels, and they
@@ -130,7 +122,6 @@ pub fn check_otlp(signal: Signal, body: Bytes) -> Result<OtlpBatch, OtlpError> {
 
 /// Does the same as [`check_otlp`] for a message from outside. Its IDs must have their lengths, and it may have the
 /// format from before OTLP 0.15.
-#[doc(hidden)]
 pub fn check_received_otlp(signal: Signal, body: Bytes) -> Result<OtlpBatch, OtlpError> {
     let batch = check_mended(signal, body, Ids::Valid)?;
     match old_scopes::renewed(&batch.body) {

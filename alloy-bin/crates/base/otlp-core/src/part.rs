@@ -62,7 +62,6 @@ pub(super) fn chosen_items(batch: &OtlpBatch, places: &[u32]) -> Vec<u8> {
 
 /// Halves a message until each part `fits` or has one item, and returns the parts in their order. A part is made when it
 /// is asked for. Items that the consumers of a part drop are reported to the sender of the message.
-#[doc(hidden)]
 pub fn fitting_otlp_parts(
     batch: &OtlpBatch,
     fits: impl Fn(&OtlpBatch) -> bool,

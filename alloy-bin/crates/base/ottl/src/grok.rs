@@ -5,7 +5,7 @@
 
 use std::borrow::Cow;
 
-use alloy_go_compat::internal::parse_float;
+use alloy_go_compat::number::parse_float;
 use alloy_go_compat::regex::go_regex;
 use regex::Regex;
 

@@ -59,13 +59,7 @@ pub use problem::{Fault, Problem};
 pub use statements::{
     Conditions, ErrorMode, Refused, Report, Statements, filter, holds, transform,
 };
-pub use time::TimeFormat;
-
-/// Items for the agent's other crates. They are no API, and may change in any version.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::time::fix_clock;
-}
+pub use time::{TimeFormat, fix_clock};
 
 #[cfg(test)]
 mod tests;

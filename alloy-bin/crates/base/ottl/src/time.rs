@@ -11,7 +11,6 @@ use jiff::tz::{Offset, TimeZone};
 static FIXED_NS: AtomicI64 = AtomicI64::new(0);
 
 /// Stops the clock of all statements in the process, for `alloy test`. Zero lets it run again.
-#[doc(hidden)]
 pub fn fix_clock(at_ns: i64) {
     FIXED_NS.store(at_ns, Ordering::Relaxed);
 }

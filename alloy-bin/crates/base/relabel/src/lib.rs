@@ -24,18 +24,12 @@ mod rules;
 mod selector;
 mod series_cache;
 
-pub use alloy_go_compat::regex::go_regex;
 pub use explained::{Explained, Labels, Step};
 pub use label_set::LabelSet;
 pub use renames::{NewRenames, Renames};
 pub use rules::Rules;
+pub use selector::Selector;
 pub use series_cache::{CacheLimit, Outcome, Relabeler};
-
-/// Items for the agent's other crates. They are no API, and may change in any version.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::selector::Selector;
-}
 
 #[cfg(test)]
 mod tests;

@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 
 use alloy_formats::SharedValues;
-use alloy_go_compat::internal::{to_lower, to_upper};
+use alloy_go_compat::case::{to_lower, to_upper};
 use alloy_go_compat::regex::Replacement;
 use md5::{Digest, Md5};
 use regex::Regex;

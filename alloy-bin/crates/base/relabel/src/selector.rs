@@ -10,7 +10,6 @@ const EXPECTED: &str = r#"expected a selector such as up{job="node", instance=~"
 
 /// The conditions that a series must all meet.
 #[derive(Debug, Clone)]
-#[doc(hidden)]
 pub struct Selector(Vec<Matcher>);
 
 #[derive(Debug, Clone)]

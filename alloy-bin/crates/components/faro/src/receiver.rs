@@ -4,7 +4,6 @@ use alloy_server::PushReceiver;
 
 mod arguments;
 mod fields;
-#[doc(hidden)]
 pub mod fuzzing;
 mod intake;
 mod map_files;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use alloy_component::{Component, Context, Exports, Health, Removal};
 use alloy_config::decode_foreign;
-use alloy_ownership::ClusterFlags;
+use alloy_ownership::{ClusterFlags, StartOptions};
 use alloy_testing::server::{Body, Handler, HangUp, Server, answer};
 use alloy_testing::wait::until_async;
 use http::{Request, Response};
@@ -59,7 +59,8 @@ async fn check<C: Component>(api: Refusing, arguments: impl Fn(String) -> Json, 
     let address = ([127, 0, 0, 1], 0).into();
     let server = Server::start(address, Arc::new(api)).await.unwrap();
     let fields = arguments(format!("http://{}", server.address()));
-    let joined = alloy_ownership::start(&ClusterFlags::default(), "host", address).await;
+    let joined =
+        alloy_ownership::start(StartOptions::new(&ClusterFlags::default(), "host", address)).await;
     let (folder, health) = (tempfile::tempdir().unwrap(), Health::default());
     let context = Context {
         id: "id".into(),

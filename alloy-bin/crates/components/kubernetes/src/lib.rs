@@ -15,12 +15,8 @@ pub mod discovery;
 #[cfg(test)]
 mod failing_parts;
 pub mod loki;
-#[doc(hidden)]
 pub mod mimir;
 pub mod prometheus;
 pub mod remote;
 mod rounds;
 mod rules;
-
-// The released path of items that another crate defines.
-pub use alloy_kube_client as kubernetes;

@@ -2,14 +2,13 @@
 //!
 //! | module | content |
 //! | --- | --- |
-//! | `internal` | the effects of stages, for `alloy test` |
 //! | `process` | the component, and the blocks of its stages |
 //! | `secretfilter` | `loki.secretfilter`, and its rules |
 //! | `stages` | the stages: functions of a batch |
+//! | `traced` | the effects of stages, for `alloy test` |
 #![forbid(unsafe_code)]
 
-#[doc(hidden)]
-pub mod internal;
 pub mod process;
 pub mod secretfilter;
 pub mod stages;
+pub mod traced;

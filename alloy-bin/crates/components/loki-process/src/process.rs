@@ -8,16 +8,16 @@ use tokio_util::sync::CancellationToken;
 
 use self::stage_report::StageReport;
 use self::watchers::Watchers;
-use crate::internal::process_traced;
 use crate::stages::Pipeline;
-use alloy_component::log_source::internal::Question;
+use crate::traced::process_traced;
+use alloy_component::log_source::Question;
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, Current, ExportType, Fanout, Fault, Flow,
-    LogsReceiver, Unfinished, Watcher, export, report,
+    Component, ConsumeError, Consumer, Context, Current, ExportType, Fanout, LogsReceiver,
+    Unfinished, Watcher, export,
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect, LogBatch, LogStream, Page, metrics, write_metrics};
-use alloy_system::now_ns;
+use alloy_system::{Fault, Flow, now_ns, report};
 
 const MISREAD: Fault = Fault::warning(
     "Stage fails",

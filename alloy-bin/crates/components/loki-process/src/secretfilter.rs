@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::rules::Rules;
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, Current, ExportType, Fanout, Flow, LogsReceiver,
+    Component, ConsumeError, Consumer, Context, Current, ExportType, Fanout, LogsReceiver,
     Unfinished, export,
 };
 use alloy_config::{Body, Decode, Value, ignore_with_warning};
@@ -25,6 +25,7 @@ use alloy_formats::telemetry::{
     Collect, LogBatch, LogEntry, LogStream, Page, metrics, write_metrics,
 };
 use alloy_go_compat::regex::go_regex;
+use alloy_system::Flow;
 
 /// The length from which on `partial_mask` shows a part of a secret.
 const SHOWN_FROM: usize = 6;

@@ -17,7 +17,6 @@
 
 mod arguments;
 mod framing;
-#[doc(hidden)]
 pub mod fuzzing;
 mod intake;
 mod lanes;

@@ -10,9 +10,8 @@ use tokio_util::sync::CancellationToken;
 
 use alloy_component::{Component, Context, ExportType, Fanout};
 use alloy_formats::telemetry::{Collect, Page, write_metrics};
-use alloy_server::Tls;
-use alloy_server::internal::Opening;
 use alloy_server::sockets::{listen_tcp, listen_udp};
+use alloy_server::{Opening, Tls};
 
 use crate::arguments::{Listener, Protocol, Socket};
 use crate::intake::{ActiveSettings, Intake};

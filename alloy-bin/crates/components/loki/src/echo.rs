@@ -6,10 +6,11 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, ExportType, Flow, LogsReceiver, export,
+    Component, ConsumeError, Consumer, Context, ExportType, LogsReceiver, export,
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::LogBatch;
+use alloy_system::Flow;
 
 /// The arguments of the block; there are none.
 pub struct Arguments;

@@ -9,7 +9,3 @@ pub mod source_api;
 pub mod source_file;
 pub mod source_journal;
 pub mod write;
-
-// Released paths of items that another crate defines.
-pub use alloy_tailing as tailing;
-pub use alloy_tailing::followed_files;

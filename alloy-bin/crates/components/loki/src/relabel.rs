@@ -8,14 +8,15 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, Current, ExportType, Exports, Fanout, Fault, Flow,
-    LogsReceiver, Unfinished, export, report,
+    Component, ConsumeError, Consumer, Context, Current, ExportType, Exports, Fanout, LogsReceiver,
+    Unfinished, export,
 };
 use alloy_config::{Body, Capsule, Decode, Value};
 use alloy_formats::telemetry::{
     Collect, Labels, LogBatch, LogStream, Page, metrics, write_metrics,
 };
 use alloy_relabel::{LabelSet, Rules};
+use alloy_system::{Fault, Flow, report};
 
 const NO_LABEL: Fault = Fault::notice(
     "No label left",

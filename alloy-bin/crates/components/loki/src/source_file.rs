@@ -5,11 +5,7 @@ use tokio_util::sync::CancellationToken;
 
 use alloy_component::{Component, Context, ExportType};
 use alloy_formats::telemetry::Page;
-use alloy_tailing::followed_files::FollowedFiles;
-
-pub use alloy_tailing::followed_files::{
-    Arguments, Decompression, FileMatch, FileWatch, OnPositionsFileError,
-};
+use alloy_tailing::followed_files::{Arguments, FollowedFiles};
 
 /// The `loki.source.file` component.
 pub struct SourceFile(FollowedFiles);

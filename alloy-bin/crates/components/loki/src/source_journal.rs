@@ -28,7 +28,6 @@ use alloy_relabel::Rules;
 use alloy_tailing::{alloy_file, legacy_entries};
 
 mod child;
-#[doc(hidden)]
 pub mod cursor;
 mod entries;
 mod lines;

@@ -10,17 +10,18 @@ use bytes::Bytes;
 use self::limits::Limits;
 use self::pace::Pace;
 use self::routes::{Route, Routes};
-use alloy_component::{Attempt, ConsumeError, Context, ExportType, Reason, discard, export};
-use alloy_config::internal::default_for_zero;
-use alloy_config::{Body, ByteSize, Decode};
+use alloy_component::{Attempt, ConsumeError, Context, ExportType, export};
+use alloy_config::{Body, Decode, default_for_zero};
 use alloy_delivery::{
-    Batching, EndpointBlock, Form, Group, Options, Piece, Policy, Rejection, Retry, RetryLimit,
-    Sink, SinkArguments, SinkComponent, WalSettings,
+    Batching, EndpointBlock, Form, Group, Options, Piece, Rejection, Retry, RetryLimit, Sink,
+    SinkArguments, SinkComponent, WalSettings,
 };
 use alloy_formats::telemetry::{Labels, LogBatch, LogStream, Page, write_metrics};
 use alloy_formats::{
     LOKI_PUSH_HEADERS, LokiPushEncoder, compress_streams, decompressed_len, join_streams, split,
 };
+use alloy_go_compat::size::ByteSize;
+use alloy_system::{Reason, discard};
 
 mod limits;
 mod pace;
@@ -133,12 +134,8 @@ pub struct Endpoints {
 }
 
 impl EndpointArguments {
-    /// Returns the options of the endpoint, its policy, and its tenant.
-    fn options(
-        &self,
-        wal: &WalSettings,
-        context: &Context,
-    ) -> anyhow::Result<(Options, Policy, String)> {
+    /// Returns the options of the endpoint, and its tenant.
+    fn options(&self, wal: &WalSettings, context: &Context) -> anyhow::Result<(Options, String)> {
         let tenant = self.tenant_id.clone().unwrap_or_default();
         let mut fixed = LOKI_PUSH_HEADERS.to_vec();
         if !tenant.is_empty() {
@@ -166,15 +163,12 @@ impl EndpointArguments {
             .owner_fence()
             .of_wal(&context.id, &options.directory);
         options.clearance = Some(Arc::new(fence));
-        Ok((
-            options,
-            Policy::default()
-                .with_limit(self.retry_limit)
-                .with_tenants()
-                .with_lines()
-                .with_segments(wal),
-            tenant,
-        ))
+        options.policy = options
+            .policy
+            .with_limit(self.retry_limit)
+            .with_tenants()
+            .with_lines();
+        Ok((options, tenant))
     }
 }
 
@@ -192,7 +186,6 @@ impl SinkArguments for Arguments {
 
 impl Arguments {
     /// Returns the records that each endpoint's WAL would get for a batch. This is for `alloy test`, and stores nothing.
-    #[doc(hidden)]
     pub fn preview(&self, batch: &LogBatch) -> Vec<Piece> {
         let sink = self.sink(Arc::default(), Group::default());
         sink.pieces(&sink.limits.apply(batch)).0

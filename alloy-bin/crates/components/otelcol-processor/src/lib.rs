@@ -1,14 +1,12 @@
-//! The components `otelcol.processor...`, and what other components share with them.
+//! The components `otelcol.processor...` that need no part of a receiver or an exporter.
 //!
 //! | file | purpose |
 //! | --- | --- |
 //! | `processor_NAME.rs` | the component `otelcol.processor.NAME` |
-//! | `output.rs` | the block `output`: the consumers of each signal |
 //! | `processing.rs` | processors that handle each message on its own |
 //! | `matching.rs`, `attribute_value.rs` | the blocks `include` and `exclude`; values of attributes in configurations |
-//! | `ottl.rs` | statements in OTTL: their arguments, and their errors |
+//! | `ottl.rs` | processors that execute OTTL |
 //! | `awaited.rs` | values that data waits for |
-//! | `sampling/` | probabilities in the trace state |
 //! | `detection/` | attributes of the machine |
 //! | `pods/`, `kubernetes_access.rs` | attributes of pods |
 #![forbid(unsafe_code)]
@@ -18,9 +16,8 @@ mod awaited;
 mod detection;
 #[cfg(feature = "kubernetes")]
 mod kubernetes_access;
-pub mod matching;
+mod matching;
 pub mod ottl;
-mod output;
 #[cfg(feature = "kubernetes")]
 mod pods;
 pub mod processing;
@@ -34,7 +31,5 @@ pub mod processor_memory_limiter;
 pub mod processor_probabilistic_sampler;
 pub mod processor_resourcedetection;
 pub mod processor_transform;
-pub mod sampling;
 
-pub use output::{DebugMetrics, Output};
 pub use processing::{Process, Processor};

@@ -3,6 +3,7 @@
 use regex::Regex;
 
 use crate::attribute_value::AttributeValue;
+use alloy_collector::{SPAN_KINDS, span_kind_name};
 use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
 use alloy_formats::telemetry::Signal;
 use alloy_go_compat::regex::go_regex;
@@ -104,25 +105,6 @@ impl FromValue for MatchType {
             &[("strict", MatchType::Strict), ("regexp", MatchType::Regexp)],
         )
     }
-}
-
-/// The names of span kinds; the index is the kind's number.
-const SPAN_KINDS: [&str; 6] = [
-    "SPAN_KIND_UNSPECIFIED",
-    "SPAN_KIND_INTERNAL",
-    "SPAN_KIND_SERVER",
-    "SPAN_KIND_CLIENT",
-    "SPAN_KIND_PRODUCER",
-    "SPAN_KIND_CONSUMER",
-];
-
-/// Returns the name of a span kind, such as `SPAN_KIND_SERVER`.
-pub fn span_kind_name(kind: u64) -> &'static str {
-    usize::try_from(kind)
-        .ok()
-        .and_then(|kind| SPAN_KINDS.get(kind))
-        .copied()
-        .unwrap_or_default()
 }
 
 /// The service name that stands for "none" in comparisons.

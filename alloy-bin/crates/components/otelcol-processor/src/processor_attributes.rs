@@ -8,7 +8,7 @@ use crate::processing::Process;
 use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
 use alloy_formats::hex;
 use alloy_formats::telemetry::{OtlpBatch, RequestHeaders, Signal};
-use alloy_go_compat::internal::parse_float;
+use alloy_go_compat::number::parse_float;
 use alloy_go_compat::regex::go_regex;
 use alloy_otlp_core::{AnyValue, Attributes, OtlpEditor, OtlpItem, Scalar, edit_otlp};
 use sha2::{Digest as _, Sha256};

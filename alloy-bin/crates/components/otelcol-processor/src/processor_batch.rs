@@ -11,13 +11,14 @@ use async_trait::async_trait;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use crate::output::{DebugMetrics, Output};
+use alloy_collector::{DebugMetrics, Output};
 use alloy_component::{
-    Attempt, Component, ConsumeError, Consumer, Context, ExportType, Flow, OtelConsumer, export,
+    Attempt, Component, ConsumeError, Consumer, Context, ExportType, OtelConsumer, export,
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect, Histogram, OtlpBatch, Page, metrics, write_metrics};
 use alloy_otlp_core::{join_otlp, otlp_part};
+use alloy_system::Flow;
 
 /// The arguments of `otelcol.processor.batch`.
 pub struct Arguments {

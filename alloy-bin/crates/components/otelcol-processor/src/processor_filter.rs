@@ -1,6 +1,7 @@
 //! `otelcol.processor.filter`: leaves out telemetry for which a condition in OTTL holds.
 
-use crate::ottl::{ComponentWork, OttlProcessor, Work, read_context, report};
+use crate::ottl::{ComponentWork, OttlProcessor, Work};
+use alloy_collector::ottl::{read_context, report};
 use alloy_config::Body;
 use alloy_formats::telemetry::{OtlpBatch, Page, Signal, write_metrics};
 use alloy_ottl::{Conditions, Context, ErrorMode, Fault, Report, filter};

@@ -11,15 +11,16 @@ use tokio_util::sync::CancellationToken;
 
 use crate::awaited::Awaited;
 use crate::kubernetes_access::kubernetes_access;
-use crate::output::{DebugMetrics, Output};
 use crate::pods::{Filter, Index, Objects, Plan, Rules, complete, describe_surroundings, identify};
+use alloy_collector::{DebugMetrics, Output};
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, ExportType, Flow, Health, OtelConsumer, export,
+    Component, ConsumeError, Consumer, Context, ExportType, Health, OtelConsumer, export,
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect, OtlpBatch, Page, metrics, write_metrics};
 use alloy_kube_client::{Access, Api};
 use alloy_otlp_core::{OtlpEditor, OtlpResource, edit_otlp};
+use alloy_system::Flow;
 
 /// The arguments of `otelcol.processor.k8sattributes`.
 pub struct Arguments {

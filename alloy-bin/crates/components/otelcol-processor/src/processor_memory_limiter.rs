@@ -7,13 +7,14 @@ use std::time::Duration;
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
-use crate::output::{DebugMetrics, Output};
+use alloy_collector::{DebugMetrics, Output};
 use alloy_component::{
-    Attempt, Component, ConsumeError, Consumer, Context, ExportType, Flow, Health, OtelConsumer,
-    export,
+    Attempt, Component, ConsumeError, Consumer, Context, ExportType, Health, OtelConsumer, export,
 };
-use alloy_config::{Body, ByteSize, Decode, Value};
+use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect, OtlpBatch, Page, metrics};
+use alloy_go_compat::size::ByteSize;
+use alloy_system::Flow;
 use alloy_system::memory::limit_bytes;
 
 /// The arguments of `otelcol.processor.memory_limiter`.

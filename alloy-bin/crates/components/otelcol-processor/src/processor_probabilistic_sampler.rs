@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::processing::Process;
-use crate::sampling::{Randomness, Threshold, TraceState};
+use alloy_collector::sampling::{Randomness, Threshold, TraceState};
 use alloy_config::{Body, ConversionError, FromValue, Value};
 use alloy_formats::telemetry::{OtlpBatch, Page, Signal, write_metrics};
-use alloy_go_compat::internal::parse_float;
+use alloy_go_compat::number::parse_float;
 use alloy_otlp_core::{AnyValue, OtlpEditor, OtlpItem, Scalar, edit_otlp};
 
 /// The component `otelcol.processor.probabilistic_sampler`.

@@ -12,13 +12,14 @@ use crate::awaited::Awaited;
 #[cfg(feature = "kubernetes")]
 use crate::detection::KubernetesNode;
 use crate::detection::{Detected, Docker, RETRY, System, environment};
-use crate::output::{DebugMetrics, Output};
+use alloy_collector::{DebugMetrics, Output};
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, ExportType, Flow, Health, OtelConsumer, export,
+    Component, ConsumeError, Consumer, Context, ExportType, Health, OtelConsumer, export,
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{OtlpBatch, Page, write_metrics};
 use alloy_otlp_core::{OtlpEditor, OtlpResource, edit_otlp};
+use alloy_system::Flow;
 
 /// The arguments of `otelcol.processor.resourcedetection`.
 pub struct Arguments {

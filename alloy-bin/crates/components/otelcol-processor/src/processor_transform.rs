@@ -1,6 +1,7 @@
 //! `otelcol.processor.transform`: changes telemetry by statements in OTTL.
 
-use crate::ottl::{ComponentWork, Mode, OttlProcessor, Work, read_context, report};
+use crate::ottl::{ComponentWork, OttlProcessor, Work};
+use alloy_collector::ottl::{Mode, read_context, report};
 use alloy_config::Body;
 use alloy_formats::telemetry::{OtlpBatch, Signal};
 use alloy_ottl::{Context, ErrorMode, Fault, Refused, Report, Statements, transform};

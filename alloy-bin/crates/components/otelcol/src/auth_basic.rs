@@ -1,7 +1,8 @@
 //! `otelcol.auth.basic`: a user name and a password, which exporters send and receivers require.
 
 use super::authentication::Credentials;
-use crate::otlp::{DebugMetrics, Handler};
+use crate::otlp::Handler;
+use alloy_collector::DebugMetrics;
 use alloy_config::{Body, Decode, Secret};
 
 /// The arguments of `otelcol.auth.basic`.

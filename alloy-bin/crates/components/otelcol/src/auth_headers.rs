@@ -3,7 +3,8 @@
 use http::HeaderMap;
 
 use super::authentication::Credentials;
-use crate::otlp::{DebugMetrics, Handler, TenantHeader, sensitive};
+use crate::otlp::{Handler, TenantHeader, sensitive};
+use alloy_collector::DebugMetrics;
 use alloy_config::{Body, Decode, Secret};
 use alloy_formats::telemetry::RequestHeaders;
 

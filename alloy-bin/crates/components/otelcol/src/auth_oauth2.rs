@@ -2,9 +2,10 @@
 //! assertion (RFC 7523).
 
 use super::authentication::Credentials;
-use crate::otlp::{ClientTls, DebugMetrics, Handler};
+use crate::otlp::{ClientTls, Handler};
+use alloy_collector::DebugMetrics;
 use alloy_config::{Body, Decode, ignore_with_warning, refused};
-use alloy_http::{self as http_client, OAuth2Options};
+use alloy_http::OAuth2Options;
 
 /// The arguments of `otelcol.auth.oauth2`.
 #[derive(PartialEq)]
@@ -37,7 +38,7 @@ impl Credentials for OAuth2 {
     const NAME: &'static str = "otelcol.auth.oauth2";
 
     fn handler(&self) -> Result<Handler, String> {
-        Ok(Handler::fetching(http_client::Credentials::OAuth2(
+        Ok(Handler::fetching(alloy_http::Credentials::OAuth2(
             Box::new(self.0.clone()),
         )))
     }

@@ -1,12 +1,12 @@
 //! `otelcol.auth.sigv4`: signs the requests of exporters for AWS.
 
 use super::authentication::Credentials;
-use crate::otlp::{DebugMetrics, Handler};
+use crate::otlp::Handler;
+use alloy_collector::DebugMetrics;
 use alloy_config::{Body, Decode};
 use alloy_http::AwsOptions;
 
 /// The arguments of `otelcol.auth.sigv4`.
-#[doc(hidden)]
 #[derive(PartialEq)]
 pub struct Sigv4(AwsOptions);
 

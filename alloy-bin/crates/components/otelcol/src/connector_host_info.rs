@@ -9,11 +9,11 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use crate::losses::has_spans;
-use crate::otlp::{DebugMetrics, Output};
 use crate::spanmetrics::INSTANCE;
 use crate::summaries::instance_id;
+use alloy_collector::{DebugMetrics, Output};
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, ExportType, Flow, OtelConsumer, export,
+    Component, ConsumeError, Consumer, Context, ExportType, OtelConsumer, export,
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect, OtlpBatch, Page, metrics};
@@ -21,6 +21,7 @@ use alloy_otlp_core::{
     AnyValue, MetricKind, NewMetric, NewPoint, NewResource, NewScope, NewValue, Scalar,
     for_each_otlp_resource, new_otlp_metrics,
 };
+use alloy_system::Flow;
 
 /// Largest number of hosts between two messages. Each takes some 100 bytes.
 const HOSTS_MAX: usize = 100_000;

@@ -10,14 +10,14 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::losses::has_spans;
-use crate::otlp::{DebugMetrics, Output};
 use crate::servicegraph::{Graph, Settings};
 use crate::summaries::{Summaries, instance_id};
-use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Flow, export};
+use alloy_collector::{DebugMetrics, Output};
+use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, export};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect, OtlpBatch, Page, write_metrics};
 use alloy_ownership::{Ownership, Sharing};
-use alloy_system::{finished, spawn_blocking, storage};
+use alloy_system::{Flow, finished, spawn_blocking, storage};
 use alloy_traces::{Moving, Owner, Shared, TraceId};
 
 /// The arguments of `otelcol.connector.servicegraph`.

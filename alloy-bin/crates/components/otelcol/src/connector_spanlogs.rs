@@ -6,9 +6,9 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use crate::losses::has_spans;
-use crate::otlp::Output;
+use alloy_collector::Output;
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, ExportType, Flow, OtelConsumer, export,
+    Component, ConsumeError, Consumer, Context, ExportType, OtelConsumer, export,
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::hex;
@@ -16,6 +16,7 @@ use alloy_formats::telemetry::{OtlpBatch, Signal};
 use alloy_otlp_core::{
     AnyValue, Attributes, NewRecord, OtlpItem, for_each_otlp_item, new_otlp_logs,
 };
+use alloy_system::Flow;
 
 /// The arguments of `otelcol.connector.spanlogs`.
 pub struct Arguments {

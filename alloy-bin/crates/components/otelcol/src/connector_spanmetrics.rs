@@ -6,13 +6,14 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use crate::losses::has_spans;
-use crate::otlp::{DebugMetrics, Output};
 use crate::spanmetrics::{Settings, Totals};
 use crate::summaries::{Summaries, instance_id};
-use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Flow, export};
+use alloy_collector::{DebugMetrics, Output};
+use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, export};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect, OtlpBatch, Page, write_metrics};
 use alloy_ownership::Sharing;
+use alloy_system::Flow;
 use alloy_traces::{Owner, Shared};
 
 /// The arguments of `otelcol.connector.spanmetrics`.

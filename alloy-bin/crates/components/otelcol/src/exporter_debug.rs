@@ -6,13 +6,14 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
-use crate::otlp::DebugMetrics;
+use alloy_collector::DebugMetrics;
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, ExportType, Flow, OtelConsumer, export,
+    Component, ConsumeError, Consumer, Context, ExportType, OtelConsumer, export,
 };
 use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
 use alloy_formats::telemetry::OtlpBatch;
 use alloy_otlp_core::print_otlp;
+use alloy_system::Flow;
 
 /// The arguments of `otelcol.exporter.debug`.
 #[derive(Clone, Copy)]

@@ -9,14 +9,14 @@ use anyhow::Context as _;
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
-use crate::otlp::DebugMetrics;
+use alloy_collector::DebugMetrics;
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, ExportType, Flow, OtelConsumer, export,
+    Component, ConsumeError, Consumer, Context, ExportType, OtelConsumer, export,
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::OtlpBatch;
-use alloy_otlp_core::internal::join_equal_resources;
-use alloy_otlp_core::otlp_to_json;
+use alloy_otlp_core::{join_equal_resources, otlp_to_json};
+use alloy_system::Flow;
 
 /// The arguments of `otelcol.exporter.file`.
 #[derive(Debug, Clone, PartialEq)]

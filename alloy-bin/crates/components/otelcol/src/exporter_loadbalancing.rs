@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use crate::balancing::{OfSignal, Resolver, Routing, SLOTS, Slots};
 use crate::losses::WRONG_SIGNAL;
-use crate::otlp::{Balance, ClientBlock, Common, DebugMetrics, Destination, Exporter, grpc_urls};
+use crate::otlp::{Balance, ClientBlock, Common, Destination, Exporter, grpc_urls};
+use alloy_collector::DebugMetrics;
 use alloy_component::{ConsumeError, Context, ExportType, discard_otlp};
 use alloy_config::{Body, Decode, ignore_with_warning};
 use alloy_delivery::{Backends, Dialect, Group, Sink, SinkArguments, SinkComponent};

@@ -9,14 +9,15 @@ use tokio_util::sync::CancellationToken;
 
 use crate::losses::{NOT_CONVERTIBLE, WRONG_SIGNAL};
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, ExportType, Fanout, Flow, LogsReceiver,
-    OtelConsumer, discard_otlp, export,
+    Component, ConsumeError, Consumer, Context, ExportType, Fanout, LogsReceiver, OtelConsumer,
+    discard_otlp, export,
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{
     Collect, LogBatch, OtlpBatch, Page, Signal, metrics, write_metrics,
 };
 use alloy_otlp_core::{first_resource, otlp_to_loki};
+use alloy_system::Flow;
 
 /// The arguments of `otelcol.exporter.loki`.
 pub struct Arguments(Fanout<LogBatch>);

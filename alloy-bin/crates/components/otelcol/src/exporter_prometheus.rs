@@ -22,22 +22,23 @@ use self::collisions::{COLLISION, Collisions};
 use self::known_series::{KnownSeries, Next};
 use self::sharing::Shared;
 use crate::losses::{NOT_CONVERTIBLE, WRONG_SIGNAL};
-use crate::otlp::DebugMetrics;
 use crate::screening::Screening;
 use crate::summaries::{instance_id, read_has_instance};
+use alloy_collector::DebugMetrics;
 use alloy_component::{
-    Attempt, Component, ConsumeError, Consumer, Context, ExportType, Fanout, Flow, MetricsReceiver,
+    Attempt, Component, ConsumeError, Consumer, Context, ExportType, Fanout, MetricsReceiver,
     OneWriter, OtelConsumer, Share, discard_otlp, export,
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{
     Collect, Lanes, OtlpBatch, Page, SampleBatch, Signal, metrics, pushed_lane, write_metrics,
 };
-use alloy_otlp_core::internal::fitting_otlp_parts;
-use alloy_otlp_core::{Deltas, PrometheusOptions, Resource, Translated, Writer};
+use alloy_otlp_core::{
+    Deltas, PrometheusOptions, Resource, Translated, Writer, fitting_otlp_parts,
+};
 use alloy_ownership::Sharing;
-use alloy_system::internal::StateShare;
-use alloy_system::memory::Budget;
+use alloy_system::Flow;
+use alloy_system::memory::{Budget, StateShare};
 
 /// The arguments of `otelcol.exporter.prometheus`.
 pub struct Arguments {
@@ -331,7 +332,7 @@ impl Bridge {
                     &translated.samples,
                     now,
                 ) {
-                    alloy_component::report(&COLLISION, series);
+                    alloy_system::report(&COLLISION, series);
                 }
                 stripe.collisions.insert(resource.lane, collisions, now);
             }

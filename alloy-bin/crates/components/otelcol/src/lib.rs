@@ -1,11 +1,10 @@
-//! The components of the namespace `otelcol`. The processors are a crate of their own, `alloy-processors`.
+//! The components of the namespace `otelcol`. Most processors are a crate of their own, `alloy-processors`.
 #![forbid(unsafe_code)]
 
 pub mod auth_basic;
 pub mod auth_bearer;
 pub mod auth_headers;
 pub mod auth_oauth2;
-#[doc(hidden)]
 pub mod auth_sigv4;
 mod authentication;
 mod balancing;
@@ -45,11 +44,4 @@ pub mod tracing;
 #[cfg(test)]
 use alloy_testing::otlp as test_tools;
 
-#[cfg(feature = "kubernetes")]
-pub use alloy_processors::processor_k8sattributes;
-pub use alloy_processors::{
-    Process, Processor, matching, ottl, processor_attributes, processor_batch, processor_filter,
-    processor_groupbyattrs, processor_memory_limiter, processor_probabilistic_sampler,
-    processor_resourcedetection, processor_transform, sampling,
-};
 pub use authentication::{Authentication, Credentials};

@@ -1,7 +1,8 @@
 //! The reasons for which several components of this crate lose items.
 
-use alloy_component::{Reason, discard_otlp};
+use alloy_component::discard_otlp;
 use alloy_formats::telemetry::{OtlpBatch, Signal};
+use alloy_system::Reason;
 
 pub(crate) const WRONG_SIGNAL: Reason = Reason::lost(
     "wrong_signal",

@@ -7,17 +7,17 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
-use crate::otlp::{DebugMetrics, Output};
 use crate::summaries::{instance_id, read_has_instance};
 use crate::tenants::TenantHeaders;
+use alloy_collector::{DebugMetrics, Output};
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, ExportType, Flow, OtelConsumer, Reason,
-    discard_otlp, export,
+    Component, ConsumeError, Consumer, Context, ExportType, OtelConsumer, discard_otlp, export,
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{OtlpBatch, Page, Signal, write_metrics};
 use alloy_otlp_core::{Cumulated, Deltas, cumulate_otlp, has_otlp_deltas};
-use alloy_system::internal::StateShare;
+use alloy_system::memory::StateShare;
+use alloy_system::{Flow, Reason};
 
 const NOT_ADDED: Reason = Reason::lost(
     "not_convertible",

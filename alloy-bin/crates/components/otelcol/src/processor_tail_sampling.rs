@@ -5,12 +5,13 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
-use crate::otlp::{DebugMetrics, Output};
 use crate::tail_sampling::{Settings, TraceBuffer};
-use alloy_component::{Component, Context, ExportType, Flow, export};
+use alloy_collector::{DebugMetrics, Output};
+use alloy_component::{Component, Context, ExportType, export};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::Page;
 use alloy_ownership::{Ownership, Sharing};
+use alloy_system::Flow;
 use alloy_traces::Shared;
 
 /// The arguments of `otelcol.processor.tail_sampling`.

@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::otlp::{
-    DebugMetrics, GrpcSettings, HttpSettings, Output, Protocols, Receiver, ReceiverArguments,
-};
+use crate::otlp::{GrpcSettings, HttpSettings, Protocols, Receiver, ReceiverArguments};
+use alloy_collector::{DebugMetrics, Output};
 use alloy_config::{Body, Decode};
 use alloy_go_compat::address::is_listen_address;
 use alloy_otlp::ThriftProtocol;

@@ -5,13 +5,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
-use crate::otlp::Output;
+use alloy_collector::Output;
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, ExportType, Flow, LogsReceiver, export,
+    Component, ConsumeError, Consumer, Context, ExportType, LogsReceiver, export,
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{LogBatch, Signal};
 use alloy_otlp_core::{loki_to_otlp, loki_to_otlp_resources};
+use alloy_system::Flow;
 
 /// The arguments of `otelcol.receiver.loki`.
 #[derive(Clone)]

@@ -3,9 +3,8 @@
 
 use std::sync::Arc;
 
-use crate::otlp::{
-    DebugMetrics, GrpcSettings, HttpSettings, Output, Protocols, Receiver, ReceiverArguments,
-};
+use crate::otlp::{GrpcSettings, HttpSettings, Protocols, Receiver, ReceiverArguments};
+use alloy_collector::{DebugMetrics, Output};
 use alloy_config::{Body, Decode};
 
 /// The arguments of `otelcol.receiver.otlp`.

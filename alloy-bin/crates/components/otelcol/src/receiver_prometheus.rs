@@ -8,13 +8,14 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use crate::losses::NOT_CONVERTIBLE;
-use crate::otlp::{DebugMetrics, Output};
+use alloy_collector::{DebugMetrics, Output};
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, ExportType, Flow, MetricsReceiver, discard, export,
+    Component, ConsumeError, Consumer, Context, ExportType, MetricsReceiver, export,
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect, Page, SampleBatch, Signal, is_shared_lane, metrics};
 use alloy_otlp_core::prometheus_to_otlp;
+use alloy_system::{Flow, discard};
 
 /// The arguments of `otelcol.receiver.prometheus`.
 pub struct Arguments(Output);

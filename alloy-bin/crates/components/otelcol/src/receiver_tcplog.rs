@@ -12,15 +12,16 @@ use tokio_util::sync::CancellationToken;
 
 use self::entries::{Entries, Splitting};
 use crate::multiline::Multiline;
-use crate::otlp::{DebugMetrics, Output, ServerTls};
+use crate::otlp::ServerTls;
+use alloy_collector::{DebugMetrics, Output};
 use alloy_component::{Component, Context, Current, ExportType, Health};
-use alloy_config::{Body, ByteSize, Decode, ignore_with_warning, refused};
+use alloy_config::{Body, Decode, ignore_with_warning, refused};
 use alloy_formats::telemetry::Signal;
+use alloy_go_compat::size::ByteSize;
 use alloy_otlp_core::{AnyValue, FullRecord, RecordGroup, new_otlp_records};
-use alloy_server::internal::Opening;
 use alloy_server::sockets::listen_tcp;
 use alloy_server::streams::{Forwarder, Messages, Rest, StreamPort};
-use alloy_server::{Tls, TlsBlock};
+use alloy_server::{Opening, Tls, TlsBlock};
 use alloy_system::UniqueTimes;
 
 /// The name of the records' scope in Alloy.

@@ -3,7 +3,8 @@
 
 use std::sync::Arc;
 
-use crate::otlp::{DebugMetrics, HttpSettings, Output, Protocols, Receiver, ReceiverArguments};
+use crate::otlp::{HttpSettings, Protocols, Receiver, ReceiverArguments};
+use alloy_collector::{DebugMetrics, Output};
 use alloy_config::{Body, Decode};
 
 /// The arguments of `otelcol.receiver.zipkin`.

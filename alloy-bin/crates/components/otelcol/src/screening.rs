@@ -1,8 +1,9 @@
 //! Keeps flawed items from the backends, whichever receiver or processor has made them.
 
-use alloy_component::{ConsumeError, Reason, discard_otlp};
+use alloy_component::{ConsumeError, discard_otlp};
 use alloy_formats::telemetry::OtlpBatch;
-use alloy_otlp_core::internal::{Screened, screen_otlp};
+use alloy_otlp_core::{Screened, screen_otlp};
+use alloy_system::Reason;
 
 const AHEAD: Reason = Reason::lost(
     "timestamp_ahead",

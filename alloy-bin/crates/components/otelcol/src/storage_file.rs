@@ -4,7 +4,8 @@
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
-use crate::otlp::{DebugMetrics, Storage};
+use crate::otlp::Storage;
+use alloy_collector::DebugMetrics;
 use alloy_component::{Component, Context, ExportType};
 use alloy_config::{Body, Decode, ignore_with_warning};
 

@@ -4,11 +4,12 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-use crate::otlp::Output;
-use alloy_component::{Attempt, Context, Reason, WriterName, discard};
+use alloy_collector::Output;
+use alloy_component::{Attempt, Context, WriterName};
 use alloy_config::Body;
 use alloy_formats::telemetry::{OtlpBatch, metrics};
-use alloy_system::internal::StateShare;
+use alloy_system::memory::StateShare;
+use alloy_system::{Reason, discard};
 
 const NO_ROOM: Reason = Reason::lost(
     "no_room",
@@ -174,7 +175,7 @@ mod tests {
     #[test]
     fn older_messages_wait_only_as_far_as_there_is_memory() {
         let summaries = Summaries::default();
-        let mut memory = alloy_system::internal::StatePool::new(800).share();
+        let mut memory = alloy_system::memory::StatePool::new(800).share();
         for items in 1..=5 {
             summaries.add(
                 Some(OtlpBatch::new(Signal::Metrics, vec![0; 300].into(), items)),

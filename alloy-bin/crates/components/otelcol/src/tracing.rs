@@ -10,14 +10,13 @@ use async_trait::async_trait;
 use serde_json::{Value as Json, json};
 use tokio_util::sync::CancellationToken;
 
-use alloy_component::{
-    Component, ConsumeError, Context, ExportType, Fanout, OtelConsumer, Reason, discard,
-};
+use alloy_component::{Component, ConsumeError, Context, ExportType, Fanout, OtelConsumer};
 use alloy_config::{Body, Decode};
 use alloy_formats::telemetry::{
     OtlpBatch, Page, Signal, WorkDone, note_work, random, take_work, write_metrics,
 };
 use alloy_otlp_core::otlp_from_json;
+use alloy_system::{Reason, discard};
 
 const TOO_MANY: Reason = Reason::lost(
     "buffer_full",

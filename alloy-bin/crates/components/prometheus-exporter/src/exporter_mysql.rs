@@ -59,7 +59,7 @@ impl Component for ExporterMysql {
                     .clone();
                 // A task ends by itself even if nobody waits for the page any more, so that the connection is
                 // always closed.
-                let page = alloy_component::spawn(async move { scraper.page(&request).await });
+                let page = alloy_system::spawn(async move { scraper.page(&request).await });
                 Box::pin(async move { Ok(page.await.unwrap_or_else(|_| scraper::down())) })
                     as PageFuture
             })

@@ -19,9 +19,10 @@ use tokio_util::sync::CancellationToken;
 use self::arguments::Arguments;
 use self::host::{Host, gauge};
 use super::exporter;
-use alloy_component::{Component, Context, ExportType, Fault};
+use alloy_component::{Component, Context, ExportType};
 use alloy_formats::telemetry::Page;
 use alloy_http::InMemoryPage;
+use alloy_system::Fault;
 
 const COLLECTOR_FAILS: Fault = Fault::warning(
     "Collector fails",

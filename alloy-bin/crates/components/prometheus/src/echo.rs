@@ -8,10 +8,11 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, ExportType, Flow, MetricsReceiver, export,
+    Component, ConsumeError, Consumer, Context, ExportType, MetricsReceiver, export,
 };
 use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
 use alloy_formats::telemetry::{LabelsRef, Sample, SampleBatch};
+use alloy_system::Flow;
 
 /// The arguments of the block.
 pub struct Arguments {

@@ -5,13 +5,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
-use alloy_component::internal::SeriesPath;
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, Enrichment, ExportType, Fanout, Flow,
-    MetricsReceiver, export,
+    Component, ConsumeError, Consumer, Context, Enrichment, ExportType, Fanout, MetricsReceiver,
+    SeriesPath, export,
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Page, SampleBatch, write_metrics};
+use alloy_system::Flow;
 
 /// The arguments of the block.
 pub struct Arguments {

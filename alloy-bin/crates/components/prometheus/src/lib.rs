@@ -15,7 +15,3 @@ pub mod relabel;
 pub mod remote;
 pub mod remote_write;
 pub mod scrape;
-
-// Released paths of items that another crate defines.
-pub use alloy_scraping as scraping;
-pub use alloy_scraping::scraper;

@@ -6,14 +6,14 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
-use alloy_component::internal::SeriesPath;
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, ExportType, Exports, Fanout, Flow, MetricsReceiver,
-    export,
+    Component, ConsumeError, Consumer, Context, ExportType, Exports, Fanout, MetricsReceiver,
+    SeriesPath, export,
 };
 use alloy_config::{Body, Capsule, Decode, Value};
 use alloy_formats::telemetry::{Collect, Labels, Page, SampleBatch, write_metrics};
 use alloy_relabel::{CacheLimit, Relabeler, Rules};
+use alloy_system::Flow;
 
 /// The arguments of the block.
 pub struct Arguments {

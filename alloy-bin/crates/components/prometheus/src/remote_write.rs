@@ -23,11 +23,10 @@ use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval_at};
 
 use crate::future_samples::Timely;
-use alloy_component::internal::SeriesPath;
-use alloy_component::{ConsumeError, Context, ExportType, Flow, discard, export};
+use alloy_component::{ConsumeError, Context, ExportType, SeriesPath, export};
 use alloy_delivery::{
-    Batching, Form, Group, NewerForm, OnTooManyRequests, Options, Outbox, Piece, Policy, Retry,
-    Sink, SinkArguments, SinkComponent, WalSettings,
+    Batching, Form, Group, NewerForm, OnTooManyRequests, Options, Outbox, Piece, Retry, Sink,
+    SinkArguments, SinkComponent, WalSettings,
 };
 use alloy_formats::telemetry::{Labels, Page, SampleBatch, write_metrics};
 use alloy_formats::{
@@ -35,7 +34,7 @@ use alloy_formats::{
     older_remote_write, split, with_points,
 };
 use alloy_relabel::Rules;
-use alloy_system::internal::EndpointRules;
+use alloy_system::{EndpointRules, Flow, discard};
 pub use arguments::Arguments;
 use arguments::{EndpointArguments, Message, MetadataConfig};
 use families::Families;
@@ -105,7 +104,7 @@ impl EndpointArguments {
         external: &Labels,
         storage: &Path,
         default_deadline: Duration,
-    ) -> anyhow::Result<(Options, Policy, EndpointState)> {
+    ) -> anyhow::Result<(Options, EndpointState)> {
         let queue = &self.queue;
         let retry = Retry {
             min_backoff: queue.min_backoff,
@@ -139,18 +138,18 @@ impl EndpointArguments {
             sent_metadata: AtomicU64::new(0),
             shards,
         };
-        let mut policy = Policy::default().with_series().with_segments(wal);
-        if self.tenant_label.is_some() {
-            policy = policy.with_tenants();
-        }
-        Ok((options, policy.with_requests_max(queue.max_shards), state))
+        options.policy = options
+            .policy
+            .with_series()
+            .with_requests_max(queue.max_shards);
+        options.policy.has_tenants = self.tenant_label.is_some();
+        Ok((options, state))
     }
 }
 
 impl Arguments {
     /// Returns for each endpoint its rules, and the records that its WAL would get for a batch. This is for `alloy test`,
     /// and stores nothing.
-    #[doc(hidden)]
     pub fn preview(&self, batch: &SampleBatch) -> Vec<(&Rules, Vec<Piece>)> {
         let external = Labels::new(&self.external_labels);
         let mut previews = Vec::new();
@@ -202,7 +201,7 @@ impl SinkArguments for Arguments {
         let mut senders = JoinSet::new();
         for index in 0..endpoints.all.iter().len() {
             let endpoints = endpoints.clone();
-            senders.spawn(alloy_component::essential(async move {
+            senders.spawn(alloy_system::essential(async move {
                 endpoints.send_metadata(index).await
             }));
         }

@@ -9,19 +9,19 @@ use std::sync::{Arc, Mutex};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
-use alloy_component::Target;
-use alloy_component::internal::{TargetList, long_work};
 use alloy_component::{
-    Component, Context, ExportType, Health, MetricsReceiver, Outlet, SharedTarget, Watcher,
+    Component, Context, ExportType, Health, MetricsReceiver, Outlet, SharedTarget, Target,
+    TargetList, Watcher, long_work,
 };
 use alloy_config::{Body, Decode};
 use alloy_formats::telemetry::{Page, SampleBatch};
 use alloy_relabel::Rules;
-use alloy_scraping::internal::{Arrival, GivenTarget, JobTargets, Preparation, TargetChanges};
 use alloy_scraping::scraper::{Clustering, Options, Pace, Scraper};
-use alloy_scraping::{NamePolicy, SeriesRules, Spec, SpecError};
-use alloy_sums::internal::{Reduction, Trial};
-use alloy_sums::sharing_for;
+use alloy_scraping::{
+    Arrival, GivenTarget, JobTargets, NamePolicy, Preparation, SeriesRules, Spec, SpecError,
+    TargetChanges,
+};
+use alloy_sums::{Reduction, Trial, sharing_for};
 
 /// The arguments of the block.
 pub struct Arguments {
@@ -29,15 +29,14 @@ pub struct Arguments {
     forward_to: Vec<MetricsReceiver>,
     clustering: Clustering,
     options: Options,
-    sums: alloy_sums::internal::Arguments,
+    sums: alloy_sums::Arguments,
 }
 
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
         let (targets, forward_to) = (body.required("targets"), body.required("forward_to"));
         let options = options(body);
-        let (clustering, sums) =
-            alloy_sums::internal::Arguments::read(body, options.pace().interval);
+        let (clustering, sums) = alloy_sums::Arguments::read(body, options.pace().interval);
         Arguments {
             targets,
             forward_to,
@@ -60,7 +59,6 @@ fn options(body: &mut Body<'_>) -> Options {
 }
 
 /// A component whose targets answer with given pages. This is for `alloy test`, and sends no request.
-#[doc(hidden)]
 pub struct Preview {
     id: String,
     arguments: Arguments,

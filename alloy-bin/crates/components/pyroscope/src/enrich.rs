@@ -6,10 +6,11 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use alloy_component::{
-    Component, Context, Enriched, Enrichment, ExportType, Fanout, Flow, ProfilesReceiver, export,
+    Component, Context, Enriched, Enrichment, ExportType, Fanout, ProfilesReceiver, export,
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::ProfileBatch;
+use alloy_system::Flow;
 
 /// The arguments of the block.
 pub struct Arguments {

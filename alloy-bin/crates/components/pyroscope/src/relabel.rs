@@ -7,12 +7,13 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, Current, ExportType, Exports, Fanout, Flow,
+    Component, ConsumeError, Consumer, Context, Current, ExportType, Exports, Fanout,
     ProfilesReceiver, export,
 };
 use alloy_config::{Body, Capsule, Decode, Value};
 use alloy_formats::telemetry::{Collect, Labels, Page, ProfileBatch, metrics, write_metrics};
 use alloy_relabel::{LabelSet, Rules};
+use alloy_system::Flow;
 
 /// The arguments of the block.
 pub struct Arguments {

@@ -10,7 +10,6 @@
 
 mod arguments;
 mod fetch;
-#[doc(hidden)]
 pub mod fuzzing;
 mod increase;
 mod job;
@@ -33,16 +32,16 @@ use self::arguments::Options;
 use self::fetch::fetch;
 use self::increase::Increase;
 use self::job::{Job, Jobs};
-use alloy_component::{Component, Condition, Context, ExportType, Fanout, Fault, Health, MadeOf};
+use alloy_component::{Component, Context, ExportType, Fanout, Health, MadeOf};
 use alloy_config::ShownUrl;
 use alloy_formats::telemetry::{
     Collect, Page, Profile, ProfileBatch, ProfileContent, metrics, write_metrics,
 };
 use alloy_http::HttpClient;
 use alloy_ownership::{Keeper, Shard, Sharing, Turn, ZoneLabels};
-use alloy_scraping::internal::MergedTargets;
-use alloy_scraping::{Slots, now_ms};
+use alloy_scraping::{MergedTargets, Slots, now_ms};
 use alloy_system::memory::{Budget, Reservation};
+use alloy_system::{Condition, Fault};
 
 const NOT_FETCHED: Fault = Fault::error(
     "Profiles missing",
@@ -171,7 +170,7 @@ impl Scrape {
         let (jobs, client) = (plan.targets.get(&key)?.clone(), plan.client.clone()?);
         let mut tasks = JoinSet::new();
         for place in 0..jobs.all.len() {
-            tasks.spawn(alloy_component::essential(follow(
+            tasks.spawn(alloy_system::essential(follow(
                 jobs.clone(),
                 place,
                 client.clone(),

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use alloy_component::Registration;
 use alloy_graph::{Checked, Host};
-use alloy_ownership::{self as ownership, ClusterFlags};
+use alloy_ownership::{ClusterFlags, StartOptions};
 use alloy_testing::process::free_addresses;
 use alloy_testing::server::{Body, Handler, HangUp, Server, answer};
 
@@ -143,10 +143,11 @@ async fn run(folder: &Path) -> (CancellationToken, JoinHandle<()>) {
         Registration::of::<crate::write::Write>(),
     ];
     let http = SocketAddr::from(([127, 0, 0, 1], 1));
-    let ownership = ownership::start(&ClusterFlags::default(), "host", http)
-        .await
-        .expect("it starts")
-        .ownership;
+    let ownership =
+        alloy_ownership::start(StartOptions::new(&ClusterFlags::default(), "host", http))
+            .await
+            .expect("it starts")
+            .ownership;
     let host = Host {
         storage: folder.to_owned(),
         ownership,

@@ -10,8 +10,8 @@ use crate::request::{encode, unpack};
 use alloy_component::{ConsumeError, Context, ExportType, export};
 use alloy_config::{Body, Decode};
 use alloy_delivery::{
-    Batching, EndpointBlock, Form, Group, Options, Piece, Policy, Retry, RetryLimit, Sink,
-    SinkArguments, SinkComponent, WalBlock, WalSettings,
+    Batching, EndpointBlock, Form, Group, Options, Piece, Retry, RetryLimit, Sink, SinkArguments,
+    SinkComponent, WalSettings,
 };
 use alloy_formats::SpliceError;
 use alloy_formats::telemetry::{
@@ -90,7 +90,7 @@ pub struct Endpoints {
 }
 
 impl EndpointArguments {
-    fn options(&self, wal: &WalBlock, context: &Context) -> anyhow::Result<Options> {
+    fn options(&self, wal: &WalSettings, context: &Context) -> anyhow::Result<Options> {
         // Pyroscope may store the first profiles of a request and refuse the next. With one profile
         // in each request, none is stored twice.
         let batching = Batching {
@@ -111,6 +111,7 @@ impl EndpointArguments {
         let mut options =
             self.common
                 .options(&fixed, self.retry, batching, wal, &context.storage)?;
+        options.policy.retry_limit = self.retry_limit;
         options.endpoint.unpack = Some(unpack);
         Ok(options)
     }
@@ -130,13 +131,7 @@ impl SinkArguments for Arguments {
 
     fn open(&self, context: &Context) -> anyhow::Result<Endpoints> {
         let all = Group::open(&self.endpoints, context, |endpoint| {
-            Ok((
-                endpoint.options(&self.wal, context)?,
-                Policy::default()
-                    .with_limit(endpoint.retry_limit)
-                    .with_segments(&self.wal),
-                (),
-            ))
+            Ok((endpoint.options(&self.wal, context)?, ()))
         })?;
         let all = all.when_full(self.wal.when_full);
         Ok(Endpoints {

@@ -65,7 +65,6 @@ pub trait Component: Send + Sync + Sized + 'static {
 
     /// Gives the data that an earlier run has left to other members. It is called in place of `run`, if this member may not
     /// run its configuration.
-    #[doc(hidden)]
     async fn hand_over(&self) {}
 
     /// Applies new arguments, after a change of the configuration or of a value that the block refers
@@ -147,13 +146,11 @@ impl Removal {
     }
 
     /// Notes that the component is removed because this member may run no configuration, while the others go on with theirs.
-    #[doc(hidden)]
     pub fn announce_suspension(&self) {
         self.0.is_suspended.store(true, Ordering::Relaxed);
     }
 
     /// Returns true after [`Removal::announce_suspension`].
-    #[doc(hidden)]
     pub fn is_suspension(&self) -> bool {
         self.0.is_suspended.load(Ordering::Relaxed)
     }
@@ -276,14 +273,12 @@ impl Health {
     }
 
     /// Reports a problem like [`Health::unhealthy`], for a discovery that still learns of changes in its other sources.
-    #[doc(hidden)]
     pub fn unhealthy_in_part(&self, reason: impl Into<String>) {
         let mut troubles = self.lock();
         (troubles.own, troubles.is_partial) = (Some(reason.into()), true);
     }
 
     /// Returns true if the component has a problem that concerns all its work.
-    #[doc(hidden)]
     pub fn fails_altogether(&self) -> bool {
         let troubles = self.lock();
         let is_whole = troubles.own.is_some() && !troubles.is_partial;
@@ -442,7 +437,6 @@ pub trait Running: Send + Sync {
     /// See [`Component::run`].
     async fn run(&self, stop: CancellationToken);
     /// See [`Component::hand_over`].
-    #[doc(hidden)]
     async fn hand_over(&self) {}
     /// See [`Component::update`].
     fn update(&self, block: &Block, scope: &Scope) -> Result<(), Refusal>;

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use crate::internal::SeriesPath;
+use crate::SeriesPath;
 use alloy_formats::telemetry::{LogBatch, OtlpBatch, ProfileBatch, SampleBatch};
 use alloy_system::{Reason, discard};
 
 /// A receiver of batches: the next component, or a component's log.
 ///
 /// # Contract
-/// 1. `Ok` means that the batch is accepted: its data is in a log's file, or was [discarded](crate::discard).
+/// 1. `Ok` means that the batch is accepted: its data is in a log's file, or was [discarded](alloy_system::discard).
 /// 2. `Err` means that nothing of the batch was taken; the caller still has the batch and may offer
 ///    it again.
 /// 3. Batches of one lane are taken one after the other: the caller waits for the result of a batch
@@ -29,13 +29,11 @@ pub trait Consumer<B>: Send + Sync + 'static {
 
     /// True if [`Consumer::consume_several`] takes less time than a call of `consume` for each batch, and no rule of the
     /// consumer can filter out a batch.
-    #[doc(hidden)]
     fn takes_several(&self) -> bool {
         false
     }
 
     /// Accepts the batches of a source that [drops](crate::Attempt::Last) what is refused. An error stands for all of them.
-    #[doc(hidden)]
     async fn consume_several(&self, batches: &[B]) -> Result<(), ConsumeError>
     where
         B: Sync,
@@ -100,7 +98,6 @@ pub trait Consumer<B>: Send + Sync + 'static {
     }
 
     /// Returns the ways of series to the endpoints of remote write. `None` means that a component is being replaced.
-    #[doc(hidden)]
     fn paths(&self) -> Option<Vec<SeriesPath>> {
         Some(Vec::new())
     }
@@ -118,7 +115,7 @@ pub type ProfilesReceiver = Arc<dyn Consumer<ProfileBatch>>;
 /// A receiver of OTLP: the value behind `output` and `input`.
 pub type OtelConsumer = Arc<dyn Consumer<OtlpBatch>>;
 
-/// [Discards](crate::discard) items of an OTLP message, and reports them to its sender as a partial success.
+/// [Discards](alloy_system::discard) items of an OTLP message, and reports them to its sender as a partial success.
 pub fn discard_otlp(batch: &OtlpBatch, reason: &Reason, items: u64, detail: &str) {
     batch.dropped.note(items, detail);
     discard(reason, items, detail);

@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, HashMap};
 
 use async_trait::async_trait;
 
-use crate::internal::{Pairs, label};
-use crate::{ConsumeError, Consumer, Current, Fanout, SharedTarget, Unfinished};
-use alloy_config::Body;
+use crate::{ConsumeError, Consumer, Current, Fanout, SharedTarget, Unfinished, label};
+use alloy_config::{Body, Pairs};
 use alloy_formats::telemetry::{Labels, LogBatch, LogStream, ProfileBatch};
 use alloy_relabel::LabelSet;
 

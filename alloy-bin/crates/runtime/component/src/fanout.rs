@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use crate::internal::SeriesPath;
-use crate::{Attempt, Branches, ConsumeError, Consumer, Unfinished};
+use crate::{Attempt, Branches, ConsumeError, Consumer, SeriesPath, Unfinished};
 use alloy_system::{Account, Reason, discard};
 
 /// The longest time that a batch which some receivers have taken waits for one that is closed. A component that is
@@ -82,7 +81,6 @@ impl<B: Sync + 'static> Fanout<B> {
     }
 
     /// Returns the ways of series to the endpoints of remote write. `None` means that a component is being replaced.
-    #[doc(hidden)]
     pub fn paths(&self) -> Option<Vec<SeriesPath>> {
         let paths = self.receivers.iter().map(|receiver| receiver.paths());
         Some(paths.collect::<Option<Vec<_>>>()?.concat())
@@ -155,7 +153,6 @@ impl<B: Sync + 'static> Fanout<B> {
 
     /// Does the same as [`Fanout::offer`] for batches of different sources, and returns the result of each. A receiver gets
     /// them as one if it can, and otherwise at the same time, so that its log writes once.
-    #[doc(hidden)]
     pub async fn offer_all(&self, batches: &[B]) -> Vec<Result<(), ConsumeError>> {
         let mut results = vec![Ok(()); batches.len()];
         for receiver in self.receivers.iter() {

@@ -10,7 +10,12 @@
 //! | `writer_name.rs` | the name of this agent in the labels of its totals |
 //! | `values.rs` | receivers as values of a configuration |
 //! | `target.rs`, `targets.rs` | targets, and targets as values of a configuration |
-//! | `internal/` | long lists of targets: what has changed in them, and how they take little memory |
+//! | `target_list.rs` | a list of targets as an argument or an export |
+//! | `derived.rs` | a result for each target of a list, computed only for those that are new |
+//! | `packed_target.rs` | the targets of files and other polled lists, in little memory |
+//! | `pairs.rs` | functions for the borrowed labels of a target |
+//! | `series_path.rs` | the rules between a receiver of metrics and an endpoint |
+//! | `long_work.rs` | computations that must not delay other tasks |
 //! | `tap.rs`, `watcher.rs` | live debugging: batches that pass a receiver are shown to watchers |
 //! | `polled.rs` | components that read a value repeatedly and export it |
 //! | `current.rs` | a value that is replaced while others use it |
@@ -27,18 +32,22 @@ mod changes;
 mod component;
 mod consumer;
 mod current;
+mod derived;
 mod enrichment;
 mod fanout;
 pub mod files;
-#[doc(hidden)]
-pub mod internal;
 pub mod log_source;
+mod long_work;
 mod one_writer;
+mod packed_target;
+mod pairs;
 mod polled;
 pub mod positions;
 pub mod readers;
+mod series_path;
 mod tap;
 mod target;
+mod target_list;
 mod targets;
 mod values;
 mod watcher;
@@ -53,27 +62,19 @@ pub use consumer::{
     Unfinished, discard_otlp,
 };
 pub use current::Current;
+pub use derived::Derived;
 pub use enrichment::{Enriched, Enrichment, Labelled};
 pub use fanout::Fanout;
+pub use long_work::{long_work, release_cache_after_long_work};
 pub use one_writer::{LocalWriter, OneWriter, Share, SharingCounts};
+pub use packed_target::replace_targets;
+pub use pairs::{label, read_label_set};
 pub use polled::{Polled, Source, text_value};
+pub use series_path::SeriesPath;
 pub use tap::{Outlet, set_otlp_printer};
 pub use target::Target;
+pub use target_list::TargetList;
 pub use targets::{MadeOf, SharedTarget, target_values};
 pub use values::{ExportType, export, has_receiver, watch};
 pub use watcher::{Counted, ITEMS_MAX, Item, TEXT_MAX, Watched, Watcher};
 pub use writer_name::WriterName;
-
-// Accounts and tasks, so that a component needs no further crate for them.
-pub use alloy_system::{
-    Account, Balance, Condition, Fault, Flow, Reason, discard, essential, inherit, report,
-    set_fault, spawn, spawn_blocking,
-};
-
-// Released paths of items that other crates define.
-pub use alloy_config::positive;
-pub use alloy_formats::telemetry::Lanes;
-pub use alloy_http as http_client;
-pub use alloy_ownership as ownership;
-pub use alloy_relabel as relabel;
-pub use alloy_system::{UniqueTimes, finished, join, now_ns, now_s, open_files, storage};

@@ -25,8 +25,9 @@ use tokio_util::sync::CancellationToken;
 
 use self::retained::Retained;
 use self::writers::{Ability, Status, Writers};
-use crate::{ConsumeError, inherit};
+use crate::ConsumeError;
 use alloy_ownership::{Ownership, REQUEST_BYTES_MAX, Recipient, Relay, Route, Undelivered};
+use alloy_system::inherit;
 
 /// The first version of the cluster's protocol in which members share series.
 const SINCE_VERSION: u8 = 3;

@@ -14,8 +14,7 @@ use alloy_formats::telemetry::Page;
 
 use super::component::{Component, Context, Exports, Health};
 use super::values::ExportType;
-use alloy_system::internal::Retry;
-use alloy_system::now_s;
+use alloy_system::{Retry, now_s};
 
 /// A place from which a value is read.
 ///

@@ -14,10 +14,10 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::positions::Saved;
-use crate::{ConsumeError, Context, Fanout, Health, finished};
+use crate::{ConsumeError, Context, Fanout, Health};
 use alloy_formats::telemetry::{LogBatch, Page, write_metrics};
 use alloy_ownership::{Keeper, Sharing};
-use alloy_system::{Reason, discard};
+use alloy_system::{Reason, discard, finished};
 
 /// The interval at which changed positions are saved. After a crash, at most the lines of this time are read again, with
 /// the same timestamps.
@@ -92,8 +92,6 @@ pub struct ReaderMetrics {
     keeper: std::sync::Mutex<Option<Keeper>>,
 }
 
-pub use ReaderMetrics as Figures;
-
 impl ReaderMetrics {
     /// Writes the metrics of a component that reads the logs of containers: the lines, those left out, the refusals and
     /// the containers, under these names.
@@ -142,7 +140,6 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Reade
     }
 
     /// Takes over the positions of another program, by key, if this component has never saved its own.
-    #[doc(hidden)]
     pub fn take_over(&mut self, load: impl FnOnce() -> Vec<(String, P)>) {
         let positions = if self.saved.is_new() {
             load()
@@ -401,13 +398,17 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
-    use crate::{Consumer, Exports, Removal, ownership};
+    use crate::{Consumer, Exports, Removal};
 
     async fn context(storage: &Path) -> Context {
-        let flags = ownership::ClusterFlags::default();
-        let joined = ownership::start(&flags, "host", ([127, 0, 0, 1], 4711).into())
-            .await
-            .unwrap();
+        let flags = alloy_ownership::ClusterFlags::default();
+        let joined = alloy_ownership::start(alloy_ownership::StartOptions::new(
+            &flags,
+            "host",
+            ([127, 0, 0, 1], 4711).into(),
+        ))
+        .await
+        .unwrap();
         Context {
             id: "id".into(),
             storage: storage.to_owned(),

@@ -9,14 +9,12 @@ pub struct Target(pub BTreeMap<String, String>);
 
 impl Target {
     /// Creates a target with copies of these names and values.
-    #[doc(hidden)]
     pub fn from_pairs<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
         let owned = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
         Target(pairs.into_iter().map(owned).collect())
     }
 
     /// Returns all labels, sorted by name.
-    #[doc(hidden)]
     pub fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(name, value)| (&**name, &**value))
     }

@@ -6,8 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use crate::Target;
-use alloy_config::internal::{Pairs, Texts};
-use alloy_config::{ConversionError, FromValue, Object, Value};
+use alloy_config::{ConversionError, FromValue, Object, Pairs, Texts, Value};
 
 impl From<&Target> for Value {
     fn from(target: &Target) -> Self {
@@ -51,20 +50,17 @@ pub struct SharedTarget(pub(crate) Arc<Object>);
 
 impl SharedTarget {
     /// Creates a target whose labels are computed each time that they are read.
-    #[doc(hidden)]
     pub fn computed(texts: impl Texts) -> Self {
         SharedTarget(Arc::new(Object::computed(texts)))
     }
 
     /// Returns the argument of [`SharedTarget::computed`], if it has this type.
-    #[doc(hidden)]
     pub fn origin<T: Texts>(&self) -> Option<&T> {
         let texts: &dyn std::any::Any = self.0.texts()?;
         texts.downcast_ref()
     }
 
     /// Calls `read` with the labels.
-    #[doc(hidden)]
     pub fn read<T>(&self, read: impl FnOnce(&Pairs<'_>) -> T) -> T {
         match self.0.texts() {
             Some(texts) => texts.read(read),
@@ -73,14 +69,12 @@ impl SharedTarget {
     }
 
     /// Returns the object that all clones of this target share.
-    #[doc(hidden)]
     #[inline]
     pub fn object(&self) -> &Arc<Object> {
         &self.0
     }
 
     /// Returns true if one target is a clone of the other.
-    #[doc(hidden)]
     #[inline]
     pub fn is(&self, other: &SharedTarget) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
@@ -96,7 +90,7 @@ impl SharedTarget {
     /// value is not a text.
     pub fn text(&self, name: &str) -> Option<Arc<str>> {
         if let Some(texts) = self.0.texts() {
-            return texts.read(|pairs| crate::internal::label(pairs, name).map(Arc::from));
+            return texts.read(|pairs| crate::label(pairs, name).map(Arc::from));
         }
         match self.0.get(name) {
             Some(Value::String(text)) => Some(text.clone()),

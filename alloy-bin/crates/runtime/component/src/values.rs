@@ -12,8 +12,7 @@ use super::{ConsumeError, Consumer, Unfinished};
 use crate::{Attempt, Watcher};
 use alloy_config::{Capsule, CapsuleType, ConversionError, FromValue, Shared, Value};
 use alloy_formats::telemetry::{LogBatch, OtlpBatch, ProfileBatch, SampleBatch};
-use alloy_system::internal::BoxFuture;
-use alloy_system::{Account, Reason};
+use alloy_system::{Account, BoxFuture, Reason};
 
 /// The longest time that a batch waits for a component that is being replaced. The old component still
 /// has to send its log's last requests, and the new one has to open a file: this takes seconds.
@@ -173,7 +172,7 @@ impl<B: Shown + Sync + 'static> Consumer<B> for Gate<B> {
         now.is_none_or(|consumer| consumer.needs_types())
     }
 
-    fn paths(&self) -> Option<Vec<crate::internal::SeriesPath>> {
+    fn paths(&self) -> Option<Vec<crate::SeriesPath>> {
         let now = self.inside.borrow().clone();
         now?.paths()
     }

@@ -56,7 +56,6 @@ impl Item {
     }
 
     /// Creates the item of a line.
-    #[doc(hidden)]
     pub fn of_line(labels: &Labels, entry: &LogEntry) -> Self {
         let labels = match &entry.metadata {
             Some(metadata) => format!(
@@ -71,7 +70,6 @@ impl Item {
     }
 
     /// Adds the item that the component makes of this one. `None` means that it drops it.
-    #[doc(hidden)]
     #[must_use]
     pub fn becoming(self, after: Option<Item>) -> Self {
         let Some(after) = after else {
@@ -235,7 +233,6 @@ impl Watcher {
     }
 
     /// True if the watcher only counts items.
-    #[doc(hidden)]
     pub fn is_counting(&self) -> bool {
         self.counts.is_some()
     }

@@ -7,15 +7,14 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::{EndpointBlock, Error, Options, Outbox, Piece, Policy, WhenFull};
+use super::{EndpointBlock, Error, Options, Outbox, Piece, WhenFull};
 use crate::cluster::file_order::FileOrder;
 use crate::wal::backlog::{Backlog, Hindrance};
 use crate::wal::unowned::Unowned;
 use alloy_cluster::timeouts::{ANSWER_TIMEOUT, FLUSH_TIMEOUT};
 use alloy_component::{Attempt, Branches, ConsumeError, Context, Health, Removal};
 use alloy_ownership::Ownership;
-use alloy_system::internal::BoxFuture;
-use alloy_system::{Condition, Fault, essential, spawn_blocking};
+use alloy_system::{BoxFuture, Condition, Fault, essential, spawn_blocking};
 
 /// The interval of the checks whether logs without an endpoint still exist.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
@@ -56,17 +55,17 @@ impl<X> Group<X> {
     }
 
     /// Opens the logs of a component's `endpoint` blocks. `describe` returns the options of an endpoint,
-    /// its policy, and the component's own data for it.
+    /// and the component's own data for it.
     pub fn open<E: AsRef<EndpointBlock>>(
         endpoints: &[E],
         context: &Context,
-        describe: impl Fn(&E) -> anyhow::Result<(Options, Policy, X)>,
+        describe: impl Fn(&E) -> anyhow::Result<(Options, X)>,
     ) -> anyhow::Result<Self> {
         let unowned = EndpointBlock::find_logs(&context.storage, endpoints.iter().map(E::as_ref))?;
         let mut members = Vec::new();
         for endpoint in endpoints {
-            let (options, policy, own) = describe(endpoint)?;
-            members.push((Outbox::open_with(options, policy)?, own));
+            let (options, own) = describe(endpoint)?;
+            members.push((Outbox::open(options)?, own));
         }
         Ok(Group::new(members, unowned).in_context(context))
     }

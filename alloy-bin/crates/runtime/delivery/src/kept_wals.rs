@@ -14,7 +14,7 @@ use crate::cluster::dispatching::Dispatching;
 use crate::cluster::logs::{ADOPTED, Logs};
 use crate::wal::renaming::{destination, saved_destination};
 use crate::wal::unowned::{DEPTH_MAX, content, find_logs};
-use alloy_ownership::internal::lock;
+use alloy_ownership::lock;
 use alloy_system::{finished, spawn_blocking};
 
 /// The folder of another agent's WAL, and the way to tell whether it is adopted.

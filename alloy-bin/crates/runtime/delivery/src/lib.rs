@@ -43,40 +43,29 @@ use alloy_component::{Attempt, ConsumeError, Removal};
 use alloy_formats::telemetry::{Collect, Page, metrics};
 use alloy_ownership::{Ownership, Relay};
 pub use group::Group;
-pub use metrics::{EndpointMetrics, EndpointMetrics as Figures};
+pub use kept_wals::KeptWals;
+pub use metrics::EndpointMetrics;
+pub use wal::refused::{Entry, RefusedFolder, Selection};
+pub use wal::set_aside::{SetAsideFolder, SetAsideRequest};
 
 pub use cluster::clearance::{Clear, Clearance};
 
 pub use refusals::rejection::Rejection;
-pub use settings::block::{EndpointBlock, WalBlock, WalSettings, WhenFull};
+pub use settings::block::{EndpointBlock, WalSettings, WhenFull};
 pub use settings::flush_limit::FlushLimit;
 pub use settings::options::{
     Backends, Batching, Dialect, Endpoint, Form, LogLimits, NewerForm, OnTooManyRequests, Options,
     Retry, Splice, WithPoints,
 };
-pub use settings::policy::{Policy, RetryLimit};
+pub use settings::policy::{Policy, Protocol, RetryLimit};
 pub use sink::{Sink, SinkArguments, SinkComponent};
-pub use wal::budget::{MaxSize, limit_logs};
+pub use wal::budget::{MaxSize, keep_tenth_free, limit_bytes, limit_logs, limit_logs_on_volume};
 pub use wal::journal::{Journal, Staged, StoredRecord};
 pub use wal::open_logs::logs_have_room;
 pub use wal::record::{Piece, Series};
 pub use wal::renaming::WalMove;
-pub use wal::stored::read_bodies;
+pub use wal::stored::{PieceReader, read_bodies};
 pub use wal::unowned::{Unowned, UnownedLogs};
-
-/// Items for the agent's other crates. They are no API, and may change in any version.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::kept_wals::KeptWals;
-    pub use crate::settings::policy::Protocol;
-    pub use crate::wal::budget::{keep_tenth_free, limit_bytes, limit_logs_on_volume};
-    pub use crate::wal::refused::{Entry, RefusedFolder, Selection};
-    pub use crate::wal::set_aside::{SetAsideFolder, SetAsideRequest};
-    pub use crate::wal::stored::PieceReader;
-}
-
-// Released names.
-pub use wal::journal::StoredRecord as Found;
 
 use alloy_cluster::timeouts::{DISK_TIMEOUT, IDLE_INTERVAL};
 use cluster::dispatching::Dispatching;
@@ -127,11 +116,6 @@ impl Outbox {
     /// an earlier run of the agent left in the log are sent first, starting at the exact record
     /// where that run stopped.
     pub fn open(options: Options) -> anyhow::Result<Self> {
-        Outbox::open_with(options, Policy::default())
-    }
-
-    /// Does the same as [`Outbox::open`], with these rules for failed requests.
-    pub fn open_with(options: Options, policy: Policy) -> anyhow::Result<Self> {
         let options = Arc::new(options);
         let with_points = options.batching.form.with_points;
         let endpoint_log = EndpointLog::open(
@@ -139,15 +123,11 @@ impl Outbox {
             &options.endpoint.name,
             &options.log,
             with_points,
-            policy.segments,
+            options.policy.segments,
         )?;
         let endpoint_log = Arc::new(endpoint_log);
         wal::open_logs::note(&options.directory, Arc::downgrade(&endpoint_log));
-        let logs = Arc::new(Logs::open(Sender::new(
-            endpoint_log.clone(),
-            options,
-            policy,
-        )?)?);
+        let logs = Arc::new(Logs::open(Sender::new(endpoint_log.clone(), options)?)?);
         wal::open_logs::note_endpoint(&logs);
         Ok(Outbox::of_logs(logs))
     }
@@ -211,7 +191,7 @@ impl Outbox {
     fn when_hanging(&self) -> WhenHanging {
         let is_repeated =
             Attempt::current() == Attempt::Repeatable && !self.endpoint_log.is_optional();
-        if is_repeated && self.sender.delivery.policy.has_series {
+        if is_repeated && self.sender.delivery.options.policy.has_series {
             WhenHanging::Refuse
         } else {
             WhenHanging::Wait
@@ -360,7 +340,7 @@ impl Outbox {
     /// Hands the samples of an earlier run to other members without a request to the endpoint, and closes all logs. They
     /// would be overtaken otherwise. Other data can wait on the volume until this member runs.
     async fn hand_over_unsent(&self) {
-        let has_samples = self.sender.delivery.policy.has_series && !self.logs.is_empty();
+        let has_samples = self.sender.delivery.options.policy.has_series && !self.logs.is_empty();
         let Some(leaving) = self.suspension().filter(|_| has_samples) else {
             return;
         };

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::Rejection;
 use alloy_formats::telemetry::{Histogram, Page};
-use alloy_ownership::internal::lock;
+use alloy_ownership::lock;
 
 /// The counters of one endpoint. Items are samples or lines.
 #[derive(Debug)]
@@ -132,14 +132,12 @@ pub(crate) struct RequestSeconds {
 impl crate::Outbox {
     /// Returns the durations of the requests that the endpoint took and of the others, each with a value for the
     /// label `status_code` that Alloy's dashboards understand.
-    #[doc(hidden)]
     pub fn request_seconds(&self) -> [(&'static str, &Histogram); 2] {
         let seconds = &self.endpoint_log.request_seconds;
         [("2xx", &seconds.taken), ("error", &seconds.failed)]
     }
 
     /// Returns the number of requests that are in flight beyond one for each lane, and the usual time for a request.
-    #[doc(hidden)]
     pub fn extra_requests(&self) -> (usize, Duration) {
         let extra = lock(&self.sender.delivery.client.extra);
         (extra.running(), extra.round_trip)

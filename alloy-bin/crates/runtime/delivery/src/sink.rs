@@ -7,10 +7,10 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use super::Group;
-use alloy_component::internal::SeriesPath;
-use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Flow};
+use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, SeriesPath};
 use alloy_config::{Decode, Value};
 use alloy_formats::telemetry::Page;
+use alloy_system::Flow;
 
 /// The arguments of a component that is a sink.
 pub trait SinkArguments: Decode + PartialEq + Send + Sync + 'static {
@@ -46,13 +46,11 @@ pub trait Sink: Send + Sync + 'static {
     fn store(&self, batch: &Self::Batch) -> impl Future<Output = Result<(), ConsumeError>> + Send;
 
     /// See [`Consumer::takes_several`].
-    #[doc(hidden)]
     fn stores_several(&self) -> bool {
         false
     }
 
     /// Writes several batches to the logs; see [`Consumer::consume_several`].
-    #[doc(hidden)]
     fn store_several(
         &self,
         batches: &[Self::Batch],
@@ -72,7 +70,6 @@ pub trait Sink: Send + Sync + 'static {
     }
 
     /// Returns the ways of series to the endpoints.
-    #[doc(hidden)]
     fn paths(&self) -> Vec<SeriesPath> {
         Vec::new()
     }

@@ -90,7 +90,6 @@ impl Access {
     }
 
     /// Returns the options of a client, and the URL before the path of a request.
-    #[doc(hidden)]
     pub fn options_and_url(&self) -> (HttpClientOptions, String) {
         match &self.place {
             Place::Socket(path) => (

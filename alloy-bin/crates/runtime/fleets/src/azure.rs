@@ -36,7 +36,6 @@ const MACHINE: &[(&str, &str)] = &[
 ];
 
 /// Reads the arguments of `discovery.azure`.
-#[doc(hidden)]
 pub fn read_azure(body: &mut Body<'_>) -> Box<dyn Source> {
     let subscription = required_text(body, "subscription_id");
     let mut scope = format!("/subscriptions/{}", escape(&subscription));

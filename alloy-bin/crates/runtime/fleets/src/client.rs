@@ -11,11 +11,11 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::reply::Reply;
-use alloy_component::internal::long_work;
+use alloy_component::long_work;
 use alloy_config::{Body, ShownUrl};
 use alloy_formats::{Compression, unpack};
 use alloy_http::{HttpClient, HttpClientOptions, checked_url, parse_url, read};
-use alloy_system::internal::BoxFuture;
+use alloy_system::BoxFuture;
 
 /// The ordinary requests and the blocking queries that are under way to one server. By default, Nomad allows 100
 /// connections from one address, and Consul 200. The pool has a few more connections than requests, because one
@@ -35,7 +35,6 @@ const REPEATS_MAX: u32 = 3;
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 
 /// The client of one API. It is cheap to clone.
-#[doc(hidden)]
 #[derive(Clone)]
 pub struct Client {
     access: Arc<Access>,
@@ -114,7 +113,7 @@ impl Client {
         let mut tasks = Vec::new();
         for path in paths {
             let (client, path) = (self.clone(), path.clone());
-            let task = alloy_component::spawn(async move { client.get(&path).await });
+            let task = alloy_system::spawn(async move { client.get(&path).await });
             tasks.push(AbortOnDropHandle::new(task));
         }
         let mut replies = Vec::new();

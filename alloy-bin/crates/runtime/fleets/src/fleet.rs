@@ -11,7 +11,6 @@ use alloy_config::{Body, Decode};
 use alloy_scraping::discovery::{Discover, Looked, Outcome};
 
 /// An API with its arguments. New arguments make a new source.
-#[doc(hidden)]
 #[async_trait]
 pub trait Source: Send + Sync {
     /// Returns the name of the API, for messages.
@@ -33,7 +32,6 @@ pub trait Source: Send + Sync {
 }
 
 /// A component that has a [`Source`].
-#[doc(hidden)]
 pub trait Kind: Default + Send + Sync + 'static {
     /// The name of the component.
     const NAME: &'static str;
@@ -43,7 +41,6 @@ pub trait Kind: Default + Send + Sync + 'static {
 }
 
 /// The arguments of a component.
-#[doc(hidden)]
 pub struct Arguments<K>(Box<dyn Source>, PhantomData<K>);
 
 impl<K: Kind> Decode for Arguments<K> {
@@ -53,7 +50,6 @@ impl<K: Kind> Decode for Arguments<K> {
 }
 
 /// The discovery of a component.
-#[doc(hidden)]
 #[derive(Default)]
 pub struct Fleet<K> {
     /// The names of the last parts. They outlast a source, so that new arguments during an outage remove no target.

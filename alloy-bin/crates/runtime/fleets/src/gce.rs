@@ -29,7 +29,6 @@ const INTERFACE: &[(&str, &str)] = &[
 ];
 
 /// Reads the arguments of `discovery.gce`.
-#[doc(hidden)]
 pub fn read_gce(body: &mut Body<'_>) -> Box<dyn Source> {
     let (project, zone) = (required_text(body, "project"), required_text(body, "zone"));
     if zone == "*" {

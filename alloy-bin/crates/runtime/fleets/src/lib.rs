@@ -9,7 +9,7 @@
 //! | `labels.rs` | JSON -> the labels of a target |
 //! | `consul/`, `nomad.rs`, `azure.rs`, `gce.rs`, `swarm.rs` | the arguments, requests and labels of each API |
 //!
-//! The crate is no API. It is compiled for size, and reads JSON without derived types for the same reason.
+//! The crate is compiled for size, and reads JSON without derived types for the same reason.
 #![forbid(unsafe_code)]
 
 mod azure;
@@ -23,15 +23,12 @@ mod path;
 mod reply;
 mod swarm;
 
-#[doc(hidden)]
-pub use self::{
-    azure::read_azure,
-    client::Client,
-    consul::{read_consul, read_consul_agent},
-    fleet::{Arguments, Fleet, Kind, Source},
-    gce::read_gce,
-    nomad::read_nomad,
-    path::{of_segments, with_query},
-    reply::Reply,
-    swarm::read_swarm,
-};
+pub use azure::read_azure;
+pub use client::Client;
+pub use consul::{read_consul, read_consul_agent};
+pub use fleet::{Arguments, Fleet, Kind, Source};
+pub use gce::read_gce;
+pub use nomad::read_nomad;
+pub use path::{of_segments, with_query};
+pub use reply::Reply;
+pub use swarm::read_swarm;

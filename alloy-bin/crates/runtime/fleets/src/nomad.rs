@@ -28,7 +28,6 @@ const FIELDS: &[(&str, &str)] = &[
 ];
 
 /// Reads the arguments of `discovery.nomad`.
-#[doc(hidden)]
 pub fn read_nomad(body: &mut Body<'_>) -> Box<dyn Source> {
     let server = optional_text(body, "server", "http://localhost:4646");
     let interval = positive(body, "refresh_interval", Duration::from_secs(60));

@@ -3,7 +3,6 @@
 use alloy_http::escape;
 
 /// Adds the parameters that have a value to a path, which may have some already.
-#[doc(hidden)]
 pub fn with_query(path: &str, parameters: &[(&str, &str)]) -> String {
     let mut path = path.to_owned();
     for (name, value) in parameters {
@@ -16,7 +15,6 @@ pub fn with_query(path: &str, parameters: &[(&str, &str)]) -> String {
 }
 
 /// Returns the path with these segments, which are separated by slashes and may have any other character.
-#[doc(hidden)]
 pub fn of_segments(segments: &str) -> String {
     let mut path = String::new();
     for segment in segments.split('/').filter(|segment| !segment.is_empty()) {

@@ -8,14 +8,13 @@ use http::{HeaderMap, StatusCode};
 use serde_json::Value as Json;
 use serde_json::value::RawValue;
 
-use alloy_component::internal::long_work;
+use alloy_component::long_work;
 use alloy_config::with_shown_urls;
 
 /// The length up to which the server's reason for an error is shown.
 const REASON_CHARS_MAX: usize = 300;
 
 /// A reply with any status. Only a successful one gives its content.
-#[doc(hidden)]
 pub struct Reply {
     /// The URL without its query, for messages.
     url: String,
@@ -68,7 +67,7 @@ impl Reply {
 
     /// Returns the pause in the header `Retry-After`.
     pub(crate) fn retry_after(&self) -> Option<Duration> {
-        alloy_http::internal::retry_after(&self.headers)
+        alloy_http::retry_after(&self.headers)
     }
 
     /// Returns true if an agent of Consul lists instances, and gives their health as the status: 429 is a warning,

@@ -69,7 +69,6 @@ const TASK: &[(&str, &str)] = &[
 const TASK_PORT: &[(&str, &str)] = &[("task_port_publish_mode", "PublishMode")];
 
 /// Reads the arguments of `discovery.dockerswarm`.
-#[doc(hidden)]
 pub fn read_swarm(body: &mut Body<'_>) -> Box<dyn Source> {
     let options = HttpClientOptions::read(body, true);
     let (options, url) = Access::read(body, options).options_and_url();

@@ -13,9 +13,9 @@ use alloy_server::{HttpBlock, LiveDebugging, Protection};
 use super::definitions::Definitions;
 use super::expand::Expansion;
 use super::imports::Contents;
-use super::internal::Visitor;
 use super::load::{self, Texts};
 use super::modules::folder_of;
+use crate::Visitor;
 use alloy_component::Registration;
 
 /// The result of a check.
@@ -63,7 +63,6 @@ pub fn check(path: &Path, registrations: &[Registration], hostname: &str) -> Che
 }
 
 /// Checks a configuration like [`check`], with this standard library, and shows its blocks to a visitor.
-#[doc(hidden)]
 pub fn check_with(
     path: &Path,
     registrations: &[Registration],

@@ -15,13 +15,13 @@ use alloy_config::{Reference, Scope, Value, decode_block, did_you_mean, referenc
 
 use super::definitions::Definitions;
 use super::imports::Contents;
-use super::internal::{Site, Visitor};
 use super::live::Given;
 use super::make::Maker;
 use super::modules::Export;
 use super::node::{Formula, Node, Role, content};
 use super::plan::{Kind, Place, plan};
 use crate::logging::forward;
+use crate::{Site, Visitor};
 use alloy_component::Registration;
 
 /// The state of one pass over a configuration.

@@ -20,14 +20,12 @@ type Converter =
 static CONVERTERS: RwLock<Vec<(PathBuf, Arc<Converter>)>> = RwLock::new(Vec::new());
 
 /// Converts the configuration at `path` from now on.
-#[doc(hidden)]
 pub fn convert_with(path: &Path, converter: Arc<Converter>) {
     let mut converters = CONVERTERS.write().unwrap_or_else(PoisonError::into_inner);
     converters.push((path.to_owned(), converter));
 }
 
 /// Checks a configuration that is in no file, such as the result of a conversion.
-#[doc(hidden)]
 pub fn check_text(text: &str, registrations: &[Registration], hostname: &str) -> Checkup {
     let parsed = Parsed::new(Arc::new(Original {
         path: PathBuf::new(),

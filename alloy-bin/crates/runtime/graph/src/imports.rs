@@ -14,14 +14,14 @@ use alloy_config::{Scope, ShownUrl, decode_block};
 
 use super::check::Original;
 use super::git::GitModule;
-use super::internal::{Site, Visitor};
 use super::live::blocking;
 use super::load::{self, Texts};
 use super::modules::{ImportFile, ImportString, ModuleSource};
 use super::node::content;
+use crate::{Site, Visitor};
 use alloy_component::Changes;
 use alloy_http::{HttpClient, PolledUrl};
-use alloy_system::internal::with_asked_pause;
+use alloy_system::with_asked_pause;
 
 /// The modules that were read, by the ids of their blocks.
 #[derive(Clone, Default)]

@@ -5,7 +5,7 @@
 //! | `load.rs` | reads files and parses them into statements |
 //! | `foreign.rs` | configurations of other programs, which are converted |
 //! | `check.rs` | checks a configuration without creating anything |
-//! | `internal.rs` | the view of a check that `alloy validate` and `alloy test` have |
+//! | `visitor.rs` | the view of a check that `alloy validate` and `alloy test` have |
 //! | `plan.rs` | sorts the blocks of one body by their dependencies |
 //! | `left_out.rs` | components that the user leaves out |
 //! | `discovery.rs` | the discovery on which clustered components depend |
@@ -37,8 +37,6 @@ mod foreign;
 mod git;
 mod health_board;
 mod imports;
-#[doc(hidden)]
-pub mod internal;
 mod left_out;
 mod live;
 mod live_debugging;
@@ -61,16 +59,16 @@ mod staging;
 mod status;
 mod stop;
 mod unfold;
+mod visitor;
 mod watch;
 
-pub use check::{Checkup, Settings, check};
-#[doc(hidden)]
+pub use check::{Checkup, Settings, check, check_with};
 pub use foreign::{check_text, convert_with};
 pub use left_out::leave_out;
-#[doc(hidden)]
 pub use load::file_hashes;
 pub use make::Host;
 pub use running::{Checked, Graph};
+pub use visitor::{Redirect, Site, Visitor};
 pub use watch::{Hints, LOOK_EVERY, watch};
 
 #[cfg(test)]

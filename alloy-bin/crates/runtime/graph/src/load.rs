@@ -49,7 +49,6 @@ fn read_text(file: &Path) -> std::io::Result<String> {
 }
 
 /// Returns the SHA-256 of each text that [`read`] finds, by the name of its file without folders.
-#[doc(hidden)]
 pub fn file_hashes(path: &Path) -> anyhow::Result<BTreeMap<String, String>> {
     Ok(read(path)?.iter().map(named_hash).collect())
 }

@@ -10,7 +10,8 @@ use alloy_ownership::Ownership;
 
 use super::live::{Given, Live};
 use alloy_component::Changes;
-use alloy_component::{Account, Context, Exports, Health, Registration, Removal};
+use alloy_component::{Context, Exports, Health, Registration, Removal};
+use alloy_system::Account;
 
 /// The services and settings that every component gets from the agent.
 #[derive(Clone)]

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use alloy_config::Value;
 use alloy_ownership::Ownership;
-use alloy_server::internal::{Progress, Sink};
+use alloy_server::progress::{Progress, Sink};
 use alloy_system::{Condition, now_s};
 
 pub(super) use self::pipelines::Pipelines;

@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use alloy_ownership::internal::Verdict;
+use alloy_ownership::Verdict;
 use twox_hash::XxHash3_64;
 
 pub(super) use self::blame::Reload;

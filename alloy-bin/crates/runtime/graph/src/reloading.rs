@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use alloy_formats::telemetry::Work;
-use alloy_ownership::internal::{Stage, Status};
+use alloy_ownership::{Stage, Status};
 
 use super::check::{Original, Parsed, Settings};
 use super::imports::Contents;

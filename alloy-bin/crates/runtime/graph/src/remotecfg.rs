@@ -27,8 +27,7 @@ use tokio_util::sync::CancellationToken;
 
 use alloy_component::{Component, Context, ExportType, Registration, export};
 use alloy_formats::telemetry::{Collect, Page, metrics, write_metrics};
-use alloy_system::internal::with_asked_pause;
-use alloy_system::storage;
+use alloy_system::{storage, with_asked_pause};
 
 use self::api::{Answer, Api, LoadResult};
 use self::arguments::Arguments;

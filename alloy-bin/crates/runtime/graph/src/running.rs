@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 use alloy_config::syntax::Sources;
 use alloy_config::{Scope, Value, stdlib};
 use alloy_ownership::Ownership;
-use alloy_server::internal::Progress;
+use alloy_server::progress::Progress;
 
 use super::check::{Checkup, Original, Parsed, Settings};
 use super::discovery;
@@ -74,7 +74,6 @@ impl Checked {
     }
 
     /// Does the same as [`Checked::load`] with the standard library in this scope.
-    #[doc(hidden)]
     pub fn load_in(
         path: &Path,
         registrations: &[Registration],
@@ -85,7 +84,6 @@ impl Checked {
     }
 
     /// Does the same as [`Checked::load_in`] with the last good texts that staged rollouts have saved in `storage`.
-    #[doc(hidden)]
     pub fn load_saved(
         path: &Path,
         registrations: &[Registration],
@@ -109,7 +107,6 @@ impl Checked {
 
     /// True if this saved configuration ran in the place of exactly the present files. `files` is `None` if they are
     /// invalid. Blocks.
-    #[doc(hidden)]
     pub fn stands_for(&self, files: Option<&Checked>) -> bool {
         let version =
             files.map(|files| Snapshot::of(&files.parsed.original, &files.contents).version());
@@ -248,14 +245,12 @@ impl State {
 impl Graph {
     /// Makes changes of the files take effect in staged rollouts. Call it before [`Graph::run`]. `trial_time` replaces
     /// the usual length of a trial.
-    #[doc(hidden)]
     pub fn stage_rollouts(&self, trial_time: Option<Duration>) {
         self.trial_time.get_or_init(|| trial_time);
     }
 
     /// Returns a channel that tells whether this member has no version that it may run. Such a member must give up its
     /// share of the work, and then the graph stops all components.
-    #[doc(hidden)]
     pub fn suspension(&self) -> watch::Receiver<bool> {
         self.inner.is_suspended.subscribe()
     }

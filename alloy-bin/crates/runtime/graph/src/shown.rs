@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use alloy_component::Account;
 use alloy_config::{Argument, Content, Value};
+use alloy_system::Account;
 
 use super::live::Live;
 use super::node::{Node, Role};
@@ -65,7 +65,7 @@ impl alloy_server::Components for Graph {
         self.status().refused()
     }
 
-    fn progress(&self) -> alloy_server::internal::Progress {
+    fn progress(&self) -> alloy_server::progress::Progress {
         Graph::progress(self)
     }
 

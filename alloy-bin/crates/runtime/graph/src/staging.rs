@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use alloy_ownership::internal::{Beginning, Rollout, Stage, Status, Verdict};
+use alloy_ownership::{Beginning, Rollout, Stage, Status, Verdict};
 use alloy_system::{Condition, Fault};
 
 use super::live::blocking;

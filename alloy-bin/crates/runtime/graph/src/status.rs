@@ -10,8 +10,8 @@ use async_trait::async_trait;
 
 use alloy_formats::telemetry::{Collect, Histogram, Page, metrics, write_metrics};
 
-use alloy_ownership::internal::{Stage, Status as RolloutStatus};
-use alloy_server::internal::Progress;
+use alloy_ownership::{Stage, Status as RolloutStatus};
+use alloy_server::progress::Progress;
 
 use super::check::Original;
 use super::imports::Contents;

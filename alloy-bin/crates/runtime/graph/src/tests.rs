@@ -14,7 +14,7 @@ use super::*;
 use alloy_component::{Component, Context, ExportType, Health, Polled, Registration, export};
 use alloy_config::{Body, Decode, Number, Value};
 use alloy_formats::telemetry::{Collect, Page};
-use alloy_ownership::{self as ownership, ClusterFlags};
+use alloy_ownership::{ClusterFlags, StartOptions};
 use alloy_server::Components as _;
 
 mod checks;
@@ -227,10 +227,14 @@ impl World {
 
     async fn try_build(&mut self) -> Result<(), String> {
         let flags = ClusterFlags::default();
-        let ownership = ownership::start(&flags, "host", ([127, 0, 0, 1], 1).into())
-            .await
-            .unwrap()
-            .ownership;
+        let ownership = alloy_ownership::start(StartOptions::new(
+            &flags,
+            "host",
+            ([127, 0, 0, 1], 1).into(),
+        ))
+        .await
+        .unwrap()
+        .ownership;
         let host = Host {
             storage: self.path("storage"),
             ownership,

@@ -9,12 +9,12 @@ use alloy_config::{Scope, Value, decode_block, did_you_mean, evaluate, reference
 
 use super::definitions::{Definitions, Lookup};
 use super::expand::{Expansion, FaultyModule, Frame, Needs, formula_of};
-use super::internal::Site;
 use super::load;
 use super::modules::{Argument, Foreach};
 use super::node::{Formula, Role};
 use super::plan::Place;
 use super::remotecfg;
+use crate::Site;
 
 /// The maximum nesting of modules: each level takes a part of the stack.
 const DEPTH_MAX: usize = 32;

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use alloy_config::{ShownUrl, check_url};
-use alloy_system::internal::BoxFuture;
+use alloy_system::BoxFuture;
 use anyhow::{Context, bail};
 use bytes::Bytes;
 use http::uri::Scheme;
@@ -51,7 +51,6 @@ struct Client {
 type Headers = Vec<(HeaderName, HeaderValue)>;
 
 /// The bytes of a GET request without credentials, or nothing if only hyper can send it.
-#[doc(hidden)]
 pub struct KeptRequest(Option<Box<[u8]>>);
 
 /// The part of a first request that is done before [`HttpClient::send_and_follow`] is called.
@@ -115,7 +114,6 @@ impl HttpClient {
     }
 
     /// Encodes a GET request that will be sent often.
-    #[doc(hidden)]
     pub fn keep_request(&self, url: &Uri, headers: &Headers) -> KeptRequest {
         let client = &*self.0;
         let is_plain = client.has_plain_requests && client.transport.can_download(url);
@@ -124,7 +122,6 @@ impl HttpClient {
 
     /// Does the same as [`HttpClient::send`] for a GET request, and takes far less CPU time for usual responses. `kept` is
     /// this client's request for `url` and `headers`.
-    #[doc(hidden)]
     pub fn download<'a>(
         &'a self,
         url: &'a Uri,

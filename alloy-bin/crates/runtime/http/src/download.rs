@@ -26,7 +26,6 @@ const BUFFER_BYTES: usize = 14 << 10;
 const CHUNKED_HEAD: &[u8] = b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n";
 
 /// A response whose body is read piece by piece.
-#[doc(hidden)]
 pub struct Download {
     /// The status.
     pub status: StatusCode,

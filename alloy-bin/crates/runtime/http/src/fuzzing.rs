@@ -18,7 +18,6 @@ use super::stream::Stream;
 type Outcome = (StatusCode, Option<String>, Option<String>, Option<Vec<u8>>);
 
 /// Reads the bytes as a response, cut in several ways. The result must be the same as that of hyper alone.
-#[doc(hidden)]
 pub fn check_response(response: &[u8]) {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()

@@ -52,7 +52,6 @@ pub fn prepare(request: &mut Request<Bytes>, encoding: Option<&'static str>) {
 }
 
 /// Tells the server after which time the client gives up, so that it stops its work too.
-#[doc(hidden)]
 pub fn set_timeout(request: &mut Request<Bytes>, timeout: Duration) {
     // The number has at most eight digits.
     const NUMBER_MAX: u128 = 99_999_999;
@@ -114,7 +113,6 @@ impl Reply {
     }
 
     /// Reads a response up to its trailers, and keeps the first `bytes_max` bytes of its body.
-    #[doc(hidden)]
     pub async fn read_beginning(
         response: Response<Incoming>,
         bytes_max: usize,

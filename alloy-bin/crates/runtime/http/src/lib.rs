@@ -46,7 +46,6 @@ mod cloud;
 mod credentials;
 mod download;
 mod failure;
-#[doc(hidden)]
 pub mod fuzzing;
 pub mod grpc;
 mod in_memory;
@@ -73,13 +72,9 @@ mod watched;
 
 pub use authorities::{Authorities, CertificateNeeded};
 pub use aws::AwsOptions;
-#[doc(hidden)]
-pub use client::KeptRequest;
-pub use client::{HttpClient, escape, is_redirected, parse_url, read};
+pub use client::{HttpClient, KeptRequest, escape, is_redirected, parse_url, read};
 #[cfg(feature = "cloud")]
-#[doc(hidden)]
 pub use cloud::Identity;
-#[doc(hidden)]
 pub use download::Download;
 pub use failure::Failure;
 pub use in_memory::{
@@ -93,14 +88,9 @@ pub use options::{
 pub use parts::{ClientParts, addresses};
 pub use polled_url::PolledUrl;
 pub use redirect::{is_same_origin, remove_secret_headers};
+pub use retry_after::retry_after;
 pub use tls::{certificates, own_certificate, private_key};
-
-/// Items for the agent's other crates. They are no API, and may change in any version.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::retry_after::retry_after;
-    pub use crate::tls_mix_up::{explain_bad_request, explain_tls_failure, is_plain_peer};
-}
+pub use tls_mix_up::{explain_bad_request, explain_tls_failure, is_plain_peer};
 
 #[cfg(test)]
 mod tests;

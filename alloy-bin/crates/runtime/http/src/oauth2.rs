@@ -25,7 +25,7 @@ use super::retry_after::{self, with_next_try};
 use super::transport::Transport;
 use super::watched::Watched;
 use alloy_config::ShownUrl;
-use alloy_system::internal::{note_asked_pause, with_asked_pause};
+use alloy_system::{note_asked_pause, with_asked_pause};
 
 /// The time before its expiry at which a token is renewed, so that it does not expire in transit.
 const RENEW_BEFORE: Duration = Duration::from_secs(10);

@@ -165,7 +165,6 @@ impl HttpClientOptions {
     }
 
     /// Sets a header of all requests, unless the value is empty. It follows no redirect to another origin.
-    #[doc(hidden)]
     pub fn set_header(&mut self, name: &'static str, value: &str) -> anyhow::Result<()> {
         if !value.is_empty() {
             self.headers.insert(name, sensitive(value)?);

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use http::{HeaderMap, Response, StatusCode, header};
 use tokio::time::Instant;
 
-use alloy_system::internal::{note_asked_pause, with_asked_pause};
+use alloy_system::{note_asked_pause, with_asked_pause};
 
 /// The pause after a failed request for credentials. So a server in trouble does not get a request for every target.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -13,7 +13,6 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 
 /// Reads `Retry-After` as seconds or as a date. A date in the past gives `None`.
-#[doc(hidden)]
 pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let text = headers.get(header::RETRY_AFTER)?.to_str().ok()?.trim();
     if let Ok(seconds) = text.parse() {

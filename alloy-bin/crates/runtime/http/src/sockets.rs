@@ -23,8 +23,7 @@ use hyper::rt::{Read, ReadBuf};
 use super::lenient::http1_client;
 use super::repeat::is_late;
 use super::stream::Stream;
-use alloy_system::internal::BoxFuture;
-use alloy_system::open_files;
+use alloy_system::{BoxFuture, open_files};
 
 /// The time after which an unused socket is closed.
 const IDLE: Duration = Duration::from_secs(90);

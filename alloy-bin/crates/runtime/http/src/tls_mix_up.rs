@@ -20,14 +20,12 @@ const REFUSALS: [&str; 4] = [
 ];
 
 /// Returns true if the error of a handshake shows that the other side does not speak TLS.
-#[doc(hidden)]
 pub fn is_plain_peer(error: &(dyn Error + 'static)) -> bool {
     let no_record = rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType);
     causes(error).any(|cause| cause.downcast_ref() == Some(&no_record))
 }
 
 /// Adds the cause to the error of a connection with TLS, if the server does not speak it.
-#[doc(hidden)]
 pub fn explain_tls_failure(error: anyhow::Error) -> anyhow::Error {
     match is_plain_peer(error.as_ref()) {
         true => error.context(PLAIN_SERVER),
@@ -84,7 +82,6 @@ pub(super) fn explain_plain_failure(error: anyhow::Error) -> anyhow::Error {
 }
 
 /// Returns the cause of the status 400, if its body says that the port expects TLS.
-#[doc(hidden)]
 pub fn explain_bad_request(body: &[u8]) -> Option<&'static str> {
     let text = String::from_utf8_lossy(body).to_lowercase();
     let is_refusal = REFUSALS.iter().any(|words| text.contains(words));

@@ -9,7 +9,6 @@ use alloy_config::Secret;
 impl HttpClientOptions {
     /// Removes `user:password@` from a URL, and uses both for basic authentication. As in Go, they replace other
     /// credentials.
-    #[doc(hidden)]
     pub fn take_user_from(&mut self, url: &mut String) {
         let Some((scheme, rest)) = url.split_once("://") else {
             return;

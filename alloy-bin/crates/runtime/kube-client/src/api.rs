@@ -287,7 +287,7 @@ fn retry_after(status: StatusCode, headers: &HeaderMap) -> Option<Duration> {
     if status == StatusCode::GATEWAY_TIMEOUT {
         return None;
     }
-    let pause = alloy_http::internal::retry_after(headers)?;
+    let pause = alloy_http::retry_after(headers)?;
     // A value of zero would mean a retry without a pause.
     Some(pause.max(Duration::from_secs(1)))
 }
@@ -332,7 +332,6 @@ impl Lines {
     }
 
     /// Works like [`Lines::next`], but the next call returns the line again.
-    #[doc(hidden)]
     pub async fn peek(&mut self) -> Result<Option<Bytes>, Problem> {
         self.peeked = self.next().await?;
         Ok(self.peeked.clone())

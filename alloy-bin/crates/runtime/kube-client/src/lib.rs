@@ -39,17 +39,12 @@ pub use contents::{Contents, DataKind};
 pub use object::{Meta, Object, Selection, null_is_empty};
 pub use store::{Store, Tally};
 pub use targets::{
-    Attach, Container, ContainerStatus, Namespace, Namespaces, Node, Pod, PodSpec, PodStatus, Role,
-    Selector, Sources, Stores, Wanted, sanitized,
+    Attach, Container, ContainerStatus, GroupChanges, Namespace, Namespaces, Node, Pod, PodSpec,
+    PodStatus, Role, Selector, Sources, Stores, TargetGroups, Wanted, namespace_of, sanitized,
+    targets_of_pod_list,
 };
 pub use watcher::{Backoff, Change, Watcher};
 pub use zones::{TARGET_ZONE_LABEL, discover_zones, zone_of_node};
-
-/// Items for the agent's other crates. They are no API, and may change in any version.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::targets::{GroupChanges, TargetGroups, namespace_of, targets_of_pod_list};
-}
 
 #[cfg(test)]
 mod tests;

@@ -20,13 +20,11 @@ pub trait Object: DeserializeOwned + PartialEq + Send + Sync + 'static {
 
     /// Returns a compact form for stores, if the kind has one: texts that each end with the byte 0xFF. Equal objects give
     /// equal bytes.
-    #[doc(hidden)]
     fn to_packed(&self) -> Option<Vec<u8>> {
         None
     }
 
     /// Reads the result of [`Object::to_packed`].
-    #[doc(hidden)]
     fn from_packed(_bytes: &[u8]) -> Option<Self> {
         None
     }

@@ -80,7 +80,7 @@ impl<T: Object> Store<T> {
         // The watcher keeps the API alive, but only until the store is dropped, which stops this
         // task.
         let mut watcher = Watcher::<T>::new(api.clone(), selection, None);
-        alloy_component::spawn(alloy_component::essential(async move {
+        alloy_system::spawn(alloy_system::essential(async move {
             loop {
                 tokio::select! {
                     () = stopped.cancelled() => return,
@@ -109,7 +109,6 @@ impl<T: Object> Store<T> {
 
     /// Returns true if all objects are known, or the server has refused to list them. Readiness waits for this, and not
     /// for [`Store::is_complete`], because a refusal lasts until a person acts.
-    #[doc(hidden)]
     pub fn has_answered(&self) -> bool {
         self.inner.lock().has_answered
     }

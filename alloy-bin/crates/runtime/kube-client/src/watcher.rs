@@ -15,7 +15,7 @@ use super::list_decoder::{ListMeta, Page};
 use super::list_reply::ListReply;
 use super::list_request::{ListRequest, Replies, spread};
 use super::object::{Object, Selection};
-use alloy_system::internal::with_asked_pause;
+use alloy_system::with_asked_pause;
 
 /// The shortest span over which lists are spread after a watch has failed. The agents of a
 /// DaemonSet have few objects each, but there may be thousands of them.
@@ -400,7 +400,6 @@ impl Backoff {
     }
 
     /// Makes the current pause longer, or starts one.
-    #[doc(hidden)]
     pub fn extend(&mut self, pause: Duration) {
         let now = Instant::now();
         self.until = Some(self.until.map_or(now, |until| until.max(now)) + pause);

@@ -5,7 +5,7 @@ mod channels;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use alloy_cluster::Phase;
@@ -27,14 +27,11 @@ use alloy_formats::telemetry::random;
 const REOPEN_PATIENCE: Duration = Duration::from_secs(10);
 /// The suffix of the channels for reports about backlogs.
 pub(super) const BACKLOGS: &str = "#backlogs";
-/// The default of `--cluster.backlog-wait`: a pod usually gets a new node, and its volume, in less time.
-pub const BACKLOG_WAIT: Duration = Duration::from_secs(300);
 
 /// The backlogs of all endpoints that this process has had, by their channels.
 pub(super) struct Destinations {
     member: Arc<LocalMember>,
-    wait: OnceLock<Duration>,
-    lacks_copies: AtomicBool,
+    options: DeliveryOptions,
     by_channel: Mutex<BTreeMap<String, Arc<Core>>>,
 }
 
@@ -52,8 +49,6 @@ struct Core {
     openings: AtomicU64,
     /// True if the next endpoint that opens this destination has another WAL, whose saved state counts.
     is_discarded: AtomicBool,
-    /// The value of `Backlogs::changes` in the file.
-    saved: AtomicU64,
 }
 
 /// An endpoint that all members send to. Cheap to clone.
@@ -67,23 +62,12 @@ pub struct Destination {
 }
 
 impl Destinations {
-    pub(super) fn new(member: Arc<LocalMember>) -> Self {
+    pub(super) fn new(member: Arc<LocalMember>, options: DeliveryOptions) -> Self {
         Destinations {
             member,
-            wait: OnceLock::new(),
-            lacks_copies: AtomicBool::new(false),
+            options,
             by_channel: Mutex::default(),
         }
-    }
-
-    /// See [`Ownership::set_backlog_wait`](crate::Ownership::set_backlog_wait).
-    pub(crate) fn set_backlog_wait(&self, wait: Duration) {
-        self.wait.get_or_init(|| wait);
-    }
-
-    /// See [`Ownership::turn_off_copies`](crate::Ownership::turn_off_copies).
-    pub(crate) fn turn_off_copies(&self) {
-        self.lacks_copies.store(true, Ordering::Relaxed);
     }
 
     /// See [`Ownership::end_backlog_wait`](crate::Ownership::end_backlog_wait).
@@ -117,7 +101,7 @@ impl Destinations {
         self.open_destination(component, &names, file)
     }
 
-    pub(super) fn open_destination(
+    fn open_destination(
         &self,
         component: &str,
         names: &[impl AsRef<str>],
@@ -154,12 +138,8 @@ impl Destinations {
 
     fn load_destination(&self, component: &str, file: &Path) -> Arc<Core> {
         let now = Instant::now();
-
-        let mut options = DeliveryOptions::default();
-        options.backlog_wait = *self.wait.get_or_init(|| BACKLOG_WAIT);
-        options.copies = !self.lacks_copies.load(Ordering::Relaxed);
         let me = self.member.name().clone();
-        let mut dispatcher = Dispatcher::new(now, me, options, random());
+        let mut dispatcher = Dispatcher::new(now, me, self.options.clone(), random());
         let effect = "data does not wait for the backlogs of members that are away";
         // A failure is logged, and the other members tell what they know.
         let _ = alloy_system::storage::load(file, effect, |saved| {
@@ -168,7 +148,6 @@ impl Destinations {
         Arc::new(Core {
             component: component.into(),
             channels: Mutex::default(),
-            saved: AtomicU64::new(dispatcher.backlogs().changes()),
             dispatcher: Mutex::new(dispatcher),
             received: Notify::new(),
             changed: Notify::new(),
@@ -250,32 +229,27 @@ impl Destination {
     }
 
     /// Gives the dispatcher an input under the current view, and sends its messages.
-    #[doc(hidden)]
     pub fn change(&self, change: &mut dyn FnMut(&mut Dispatcher, Instant)) {
         self.core.dispatch(&self.member, change);
     }
 
     /// Returns true if the other members may have replaced this one, and it does not know that yet.
-    #[doc(hidden)]
     pub fn is_stalled(&self) -> bool {
         let peers = self.member.network();
         peers.is_some_and(|peers| peers.cluster.lease().contact(Instant::now()) == Contact::Stalled)
     }
 
     /// Returns the dispatcher, for calls that need no view and cause no message.
-    #[doc(hidden)]
     pub fn dispatcher(&self) -> MutexGuard<'_, Dispatcher> {
         lock(&self.core.dispatcher)
     }
 
     /// Returns the signal for the task that carries out the dispatcher's actions.
-    #[doc(hidden)]
     pub fn changed(&self) -> &Notify {
         &self.core.changed
     }
 
     /// Replaces the file with the dispatcher's state. Returns false after a failure.
-    #[doc(hidden)]
     pub async fn write_state(&self, state: Bytes) -> bool {
         let file = self.file.clone();
         let write = alloy_system::spawn_blocking(move || {
@@ -290,19 +264,16 @@ impl Destination {
     }
 
     /// Sets whether the keys of this member should move to others.
-    #[doc(hidden)]
     pub fn set_unable(&self, is_unable: bool) {
         self.core.is_unable.store(is_unable, Ordering::Relaxed);
     }
 
     /// See [`Ownership::is_handover_only`](crate::Ownership::is_handover_only).
-    #[doc(hidden)]
     pub fn is_handover_only(&self) -> bool {
         self.member.is_handover_only()
     }
 
     /// Returns true if the cluster has other members.
-    #[doc(hidden)]
     pub fn has_other_members(&self) -> bool {
         self.member.view().members().len() > 1
     }
@@ -332,7 +303,13 @@ impl Destination {
 
     /// Waits until the other members know this member's backlog, for at most a second.
     pub async fn announce(&self) {
-        self.change_backlogs(Backlogs::announce);
+        let lease = self.member.network().map(|peers| peers.cluster.lease());
+        self.core.dispatch(&self.member, |dispatcher, now| {
+            if let Some(lease) = &lease {
+                dispatcher.backlogs_mut().set_lease(now, lease);
+            }
+            dispatcher.backlogs_mut().announce(now);
+        });
         let confirmed = async {
             loop {
                 let received = self.core.received.notified();
@@ -346,21 +323,6 @@ impl Destination {
         let _ = tokio::time::timeout(CONFIRM_TIMEOUT, confirmed).await;
     }
 
-    pub(super) fn change_backlogs(&self, change: impl FnOnce(&mut Backlogs, Instant)) {
-        let lease = self.member.network().map(|peers| peers.cluster.lease());
-        self.core.dispatch(&self.member, |dispatcher, now| {
-            if let Some(lease) = &lease {
-                dispatcher.backlogs_mut().set_lease(now, lease);
-            }
-            change(dispatcher.backlogs_mut(), now);
-        });
-    }
-
-    /// Returns the value of `Backlogs::changes` that the file has.
-    pub(super) fn saved_changes(&self) -> &AtomicU64 {
-        &self.core.saved
-    }
-
     /// Tells the other members to wait no longer for this member's backlog, unless a reload opens the destination
     /// again.
     pub fn withdraw_later(&self) {
@@ -368,7 +330,6 @@ impl Destination {
     }
 
     /// Does the same as [`Destination::withdraw_later`] without the wait, for a member that has neither records nor copies.
-    #[doc(hidden)]
     pub fn withdraw_empty(&self) {
         self.withdraw_after(Duration::ZERO);
     }
@@ -392,6 +353,6 @@ impl Destination {
     }
 }
 
-pub(super) fn file_in(folder: &Path, name: &str) -> PathBuf {
+fn file_in(folder: &Path, name: &str) -> PathBuf {
     folder.join(format!("backlogs-{}", id_of(name)))
 }

@@ -8,7 +8,7 @@ use alloy_cluster::network::Incoming;
 use alloy_cluster::ownership::MemberLoad;
 use alloy_cluster::timeouts::HEALTH_INTERVAL;
 use alloy_cluster::{ClusterEvent, Handover};
-use alloy_system::internal::storage_watch;
+use alloy_system::storage_watch;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 

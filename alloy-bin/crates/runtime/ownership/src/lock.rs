@@ -6,7 +6,6 @@ use std::sync::{Mutex, MutexGuard};
 ///
 /// # Panics
 /// A thread has panicked while it held the lock.
-#[doc(hidden)]
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("no code panics while holding it")
 }

@@ -3,7 +3,7 @@
 //! The component has a handover with a single key, through which its members tell each other their ability.
 
 use alloy_cluster::{Member, Phase};
-use alloy_system::internal::storage_watch;
+use alloy_system::storage_watch;
 
 use crate::member::shard::{Shard, Turn};
 use crate::member::shards::PLACEMENT;
@@ -12,7 +12,6 @@ use crate::relay::{Relay, Route};
 use crate::service::Ownership;
 
 /// The members that can take the data of one component.
-#[doc(hidden)]
 pub struct Placement {
     ownership: Ownership,
     shard: Shard,

@@ -433,7 +433,6 @@ impl Route {
     }
 
     /// Returns true if the same members own the same keys.
-    #[doc(hidden)]
     pub fn is_same(&self, other: &Route) -> bool {
         self.epoch() == other.epoch() && self.left_out == other.left_out
     }

@@ -3,12 +3,13 @@
 use std::any::Any;
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
+use alloy_cluster::delivery::DeliveryOptions;
 use alloy_cluster::network::Pulse;
 use alloy_cluster::ownership::MemberLoad;
-use alloy_cluster::{HandoverOptions, Phase};
+use alloy_cluster::{HandoverOptions, Membership, Phase};
 use alloy_formats::telemetry::Work;
 
 use crate::backlogs::{Destination, Destinations};
@@ -20,12 +21,13 @@ use crate::lock::lock;
 use crate::member::admission::Admission;
 use crate::member::alone;
 use crate::member::load::Loads;
-use crate::member::local::LocalMember;
+use crate::member::local::{LocalMember, Peers};
 use crate::member::readiness::Readiness;
 use crate::member::shard::Shard;
 use crate::member::shards::Shards;
 use crate::member::sharing::Sharing;
 use crate::member::zone_labels::ZoneLabels;
+use crate::options::StartOptions;
 use crate::relay::{Recipient, Relay, Relays};
 use crate::rollout::announcement::{Announcer, Status, statuses};
 
@@ -46,11 +48,11 @@ struct Parts {
     announcer: Announcer,
     diagnosis: Diagnosis,
     pulse: Pulse,
-    zone_labels: OnceLock<ZoneLabels>,
+    zone_labels: ZoneLabels,
     /// The values that the components of this agent share, one of each type.
     shared: Mutex<Vec<Arc<dyn Any + Send + Sync>>>,
     /// Tells whether the logs take data.
-    storage_probe: OnceLock<fn() -> bool>,
+    has_storage_room: fn() -> bool,
 }
 
 /// The keys of the components.
@@ -67,7 +69,6 @@ impl Ownership {
     }
 
     /// Tells each clustered component which others its data can reach. Only their faults move its keys.
-    #[doc(hidden)]
     pub fn set_receivers(&self, receivers_of: &dyn Fn(&str) -> Option<BTreeSet<Arc<str>>>) {
         self.shards().set_receivers(receivers_of);
     }
@@ -81,16 +82,10 @@ impl Ownership {
     }
 
     /// Sets whether the discovery of a component fails, so that it may still list targets that are deleted.
-    #[doc(hidden)]
     pub fn set_outdated(&self, component: &str, is_outdated: bool) {
         if let Some(core) = self.shards().find(component) {
             core.lock().handover.set_outdated(is_outdated);
         }
-    }
-
-    /// Makes this member neither give nor take keys because of their load. It still reports its load.
-    pub fn stop_balancing(&self) {
-        self.loads().stop_balancing();
     }
 
     /// Returns the loads of the active members that have reported one, in samples per second.
@@ -99,7 +94,6 @@ impl Ownership {
     }
 
     /// Returns the value of this type that all components of this agent share, such as the list of those that scrape.
-    #[doc(hidden)]
     pub fn shared<T: Any + Default + Send + Sync>(&self) -> Arc<T> {
         let mut all = lock(&self.parts.shared);
         if let Some(known) = all.iter().find_map(|value| value.clone().downcast().ok()) {
@@ -110,32 +104,17 @@ impl Ownership {
         new
     }
 
-    /// Sets the function that tells whether the logs take data. After a [refusal](crate::member::shard::Keeper::report_refusal), it
-    /// decides when the keys come back. Only the first call counts.
-    pub fn set_storage_probe(&self, has_room: fn() -> bool) {
-        let _ = self.parts.storage_probe.set(has_room);
-    }
-
     pub(super) fn has_storage_room(&self) -> bool {
-        self.parts
-            .storage_probe
-            .get()
-            .is_none_or(|has_room| has_room())
-    }
-
-    /// Sets the labels that name the zones of targets. Call it before the first component is built; only the first call counts.
-    pub fn set_zone_labels(&self, labels: ZoneLabels) {
-        let _ = self.parts.zone_labels.set(labels);
+        (self.parts.has_storage_room)()
     }
 
     /// Returns the labels that name the zones of a component's targets.
     pub fn zone_labels(&self, sharing: Sharing) -> ZoneLabels {
-        self.parts
-            .zone_labels
-            .get()
-            .filter(|_| sharing == Sharing::Clustered)
-            .cloned()
-            .unwrap_or_default()
+        if sharing == Sharing::Clustered {
+            self.parts.zone_labels.clone()
+        } else {
+            ZoneLabels::default()
+        }
     }
 }
 
@@ -176,7 +155,6 @@ impl Ownership {
     }
 
     /// True until this member takes its share of the keys, and again when it has given it up.
-    #[doc(hidden)]
     pub fn is_joining(&self) -> bool {
         self.member().is_joining()
     }
@@ -186,13 +164,6 @@ impl Ownership {
     /// does the waiting: such an agent is as ready as it can be.
     pub async fn activate(&self) {
         self.parts.admission.activate().await;
-    }
-
-    /// Sets the number of members with which a new cluster begins. Call it before [`Ownership::activate`].
-    /// `--cluster.wait-for-size` has priority.
-    #[doc(hidden)]
-    pub fn set_initial_size(&self, size: usize) {
-        self.parts.admission.set_initial_size(size);
     }
 
     /// Waits until all discovery that feeds clustered components has answered, at most for `patience`. An agent without
@@ -207,7 +178,6 @@ impl Ownership {
     }
 
     /// Gives up this member's share of the keys. It can wait for its discovery and be activated again.
-    #[doc(hidden)]
     pub async fn give_up_share(&self) {
         self.parts.readiness.give_up_share().await;
     }
@@ -224,20 +194,17 @@ impl Ownership {
     }
 
     /// True if this member is not active, and its work on all shared keys has ended.
-    #[doc(hidden)]
     pub fn has_no_share(&self) -> bool {
         self.is_joining() && self.shards().is_drained()
     }
 
     /// Waits after [`Ownership::activate`] while a newcomer leaves work undone because it has met nobody. The agent is not
     /// ready meanwhile, so a rollout pauses.
-    #[doc(hidden)]
     pub async fn wait_while_alone(&self) {
         alone::wait_while_alone(self.member(), self.shards()).await;
     }
 
     /// Returns true while the agent's work is stuck. This waits for no lock of that work.
-    #[doc(hidden)]
     pub fn is_stuck(&self) -> bool {
         self.parts.pulse.is_stuck(Instant::now())
     }
@@ -270,33 +237,18 @@ impl Ownership {
         self.parts.relays.relay(component, recipient)
     }
 
-    /// Sets how long data waits for the backlog of a member that is gone. Only a call before the first
-    /// destination counts.
-    pub fn set_backlog_wait(&self, wait: Duration) {
-        self.destinations().set_backlog_wait(wait);
-    }
-
-    /// Makes this member neither send nor keep copies of backlogs. Call it before the first destination.
-    #[doc(hidden)]
-    pub fn turn_off_copies(&self) {
-        self.destinations().turn_off_copies();
-    }
-
     /// Ends the wait for a member that is gone, on all members. Returns false if no data waits for it.
-    #[doc(hidden)]
     pub fn end_backlog_wait(&self, member: &str) -> bool {
         self.destinations().end_backlog_wait(member)
     }
 
     /// Returns the components with an endpoint that has not answered since this member gave up its work for it.
-    #[doc(hidden)]
     pub fn unanswered_sinks(&self) -> BTreeSet<Arc<str>> {
         self.destinations().unanswered_sinks()
     }
 
     /// Returns the destination of an endpoint that has these names, the most specific first. Its state is in the folder of
     /// its WAL, and moves there from the folder of its component.
-    #[doc(hidden)]
     pub fn endpoint_destination(
         &self,
         component: &str,
@@ -312,13 +264,11 @@ impl Ownership {
 /// Configurations.
 impl Ownership {
     /// Tells the other members this member's part in a rollout.
-    #[doc(hidden)]
     pub async fn announce_rollout(&self, status: Status) {
         self.parts.announcer.announce_rollout(status).await;
     }
 
     /// Returns the members that take part in a rollout, by name.
-    #[doc(hidden)]
     pub fn rollout_statuses(&self) -> Vec<(String, Status)> {
         statuses(&self.member().view())
     }
@@ -371,7 +321,6 @@ impl Ownership {
     }
 
     /// Waits until this node has [withdrawn](Ownership::withdrawn).
-    #[doc(hidden)]
     pub async fn withdrawal(&self) {
         self.member().withdrawal().await;
     }
@@ -387,13 +336,11 @@ impl Ownership {
     }
 
     /// Notes that the volume may be deleted when the agent has stopped.
-    #[doc(hidden)]
     pub fn set_storage_ephemeral(&self) {
         self.member().leaving().set_storage_ephemeral();
     }
 
     /// Returns the time after which undelivered data is lost. It is `None` if the agent does not stop, or if its volume lasts.
-    #[doc(hidden)]
     pub fn loss_deadline(&self) -> Option<tokio::time::Instant> {
         self.member().leaving().loss_deadline()
     }
@@ -413,22 +360,34 @@ impl Ownership {
 
 /// The parts.
 impl Ownership {
-    pub(crate) fn new(member: LocalMember, pulse: Pulse) -> Self {
-        let member = Arc::new(member);
+    pub(crate) fn new(
+        membership: Arc<dyn Membership>,
+        peers: Option<Peers>,
+        pulse: Pulse,
+        options: &StartOptions,
+    ) -> Self {
+        let member = Arc::new(LocalMember::new(
+            membership,
+            peers,
+            options.is_handover_only,
+        ));
+        let mut delivery = DeliveryOptions::default();
+        delivery.backlog_wait = options.backlog_wait;
+        delivery.copies = options.has_backlog_copies;
         let parts = Parts {
             shards: Arc::new(Shards::new(member.clone())),
             readiness: Readiness::new(member.clone()),
-            admission: Admission::new(member.clone()),
-            loads: Loads::default(),
-            destinations: Destinations::new(member.clone()),
+            admission: Admission::new(member.clone(), options.initial_size),
+            loads: Loads::new(options.is_balancing),
+            destinations: Destinations::new(member.clone(), delivery),
             relays: Relays::new(member.clone()),
             announcer: Announcer::new(member.clone()),
             diagnosis: Diagnosis::new(),
             member,
             pulse,
-            zone_labels: OnceLock::new(),
+            zone_labels: options.zone_labels.clone(),
             shared: Mutex::default(),
-            storage_probe: OnceLock::new(),
+            has_storage_room: options.has_storage_room,
         };
         Ownership {
             parts: Arc::new(parts),

@@ -2,26 +2,23 @@
 //! and shares only queues, counters and a pulse with the agent's work.
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use alloy_cluster::membership::Solo;
 use alloy_cluster::network::{Driver, LINK_MAGIC};
 use alloy_cluster::{Cluster, ClusterConfig, ClusterEvent, LinkListen, Member, Node, bind};
-use alloy_system::internal::OwnThread;
-use alloy_system::{finished, inherit};
+use alloy_system::{OwnThread, finished, inherit};
 use anyhow::Context;
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
-use crate::member::flags::ClusterFlags;
 use crate::member::keys::Keys;
 use crate::member::last_view::LastView;
 use crate::member::liveness;
-use crate::member::local::{LocalMember, Peers};
+use crate::member::local::Peers;
+use crate::options::StartOptions;
 use crate::service::Ownership;
 
 /// A started node.
@@ -76,18 +73,15 @@ pub(super) struct Network {
 
 /// Binds the node's sockets. The node sees the other members as soon as its task runs, and owns no
 /// keys before it is activated.
-pub async fn start(
-    flags: &ClusterFlags,
-    hostname: &str,
-    http: SocketAddr,
-) -> anyhow::Result<Joined> {
+pub async fn start(options: StartOptions) -> anyhow::Result<Joined> {
+    let flags = &options.flags;
     flags.check()?;
     let name = flags
         .node_name
         .clone()
         .filter(|name| !name.is_empty())
-        .unwrap_or_else(|| hostname.to_owned());
-    let listen = flags.gossip_listen.unwrap_or(http);
+        .unwrap_or_else(|| options.hostname.clone());
+    let listen = flags.gossip_listen.unwrap_or(options.http);
     let address = flags.advertised(listen)?;
     let node = Node::new(name, address);
     let version = env!("CARGO_PKG_VERSION");
@@ -97,7 +91,7 @@ pub async fn start(
             version: version.into(),
             ..Member::new(node)
         };
-        let ownership = Ownership::new(LocalMember::new(Arc::new(Solo::new(me)), None), pulse);
+        let ownership = Ownership::new(Arc::new(Solo::new(me)), None, pulse, &options);
         let member = MemberTask {
             ownership: ownership.clone(),
             network: None,
@@ -108,7 +102,7 @@ pub async fn start(
             links: None,
         });
     }
-    let (keys, ring) = Keys::read(flags.keys_file.as_deref())?;
+    let (mut keys, ring) = Keys::read(flags.keys_file.as_deref())?;
     let last_view = flags.members_file.clone().map(LastView::new);
     let cluster_name = if flags.name.is_empty() {
         "default"
@@ -143,18 +137,26 @@ pub async fn start(
         .spawn(inherit(bind_node(config, listen, links)));
     let (cluster, mut driver) = finished(binding.await).context("cannot start the cluster")?;
     driver.follow(pulse.clone());
+    if let Some(storage) = &options.storage {
+        keys.set_optional(options.optional_keys_file.as_deref(), storage);
+    }
+    if let Some(name) = &options.installation {
+        driver.set_installation(name);
+    }
     let peers = Peers {
         cluster: cluster.clone(),
         hint,
         started: Instant::now(),
-        is_newcomer: false.into(),
+        is_newcomer: options.is_newcomer,
         wanted: flags.wait_for_size,
         patience: Some(flags.wait_timeout).filter(|time| !time.is_zero()),
     };
-    let ownership = Ownership::new(
-        LocalMember::new(Arc::new(cluster.clone()), Some(peers)),
-        pulse,
-    );
+    let ownership = Ownership::new(Arc::new(cluster.clone()), Some(peers), pulse, &options);
+    // A member that waits for a size has its own time for that.
+    let waits_for_size = flags.wait_for_size > 1 || ownership.admission().founders().is_some();
+    if options.is_newcomer && !waits_for_size {
+        driver.wait_as_newcomer();
+    }
     let links = (links == LinkListen::Shared).then(|| Links {
         cluster: cluster.clone(),
         thread: thread.handle().clone(),
@@ -199,41 +201,6 @@ async fn bind_node(
 }
 
 impl MemberTask {
-    /// Notes that the volume is new, so the member knows nothing of its cluster. Call it after [`Ownership::set_initial_size`].
-    #[doc(hidden)]
-    pub fn set_newcomer(&mut self) {
-        if let (Some(peers), Some(network)) = (self.ownership.member().network(), &mut self.network)
-        {
-            peers.is_newcomer.store(true, Ordering::Relaxed);
-            // A member that waits for a size has its own time for that.
-            if peers.wanted <= 1 && self.ownership.admission().founders().is_none() {
-                network.driver.wait_as_newcomer();
-            }
-        }
-    }
-
-    /// Makes the node a member that [only hands over](Ownership::is_handover_only). Call it before the first component is built.
-    #[doc(hidden)]
-    pub fn set_handover_only(&mut self) {
-        self.ownership.member().set_handover_only();
-    }
-
-    /// Names the file of `--cluster.optional-keys-file`, or `None` without that flag.
-    #[doc(hidden)]
-    pub fn set_optional_keys(&mut self, file: Option<&Path>, storage: &Path) {
-        if let Some(network) = &mut self.network {
-            network.keys.set_optional(file, storage);
-        }
-    }
-
-    /// Makes the node refuse the members of other installations (`--cluster.installation`).
-    #[doc(hidden)]
-    pub fn set_installation(&mut self, name: &str) {
-        if let Some(network) = &mut self.network {
-            network.driver.set_installation(name);
-        }
-    }
-
     /// Runs until `stop` is cancelled, or until the node has left the cluster.
     pub async fn run(self, stop: CancellationToken) {
         let MemberTask { ownership, network } = self;

@@ -8,8 +8,7 @@ use http::{HeaderName, HeaderValue, StatusCode, Uri, header};
 
 use super::body::{Body, Costs, LIGHT_BYTES};
 use super::in_flight::{Budget, InFlight};
-use alloy_http::internal::explain_bad_request;
-use alloy_http::{HttpClient, KeptRequest};
+use alloy_http::{HttpClient, KeptRequest, explain_bad_request};
 use alloy_system::memory::{self, Reservation};
 
 /// The highest factor by which the buffer of a page grows at once, on the way to the size of the last page.

@@ -8,7 +8,7 @@ use super::group_text::{GroupText, TextWriter};
 use super::page::{LabelsOf, Line, Reading};
 use alloy_formats::SharedValues;
 use alloy_formats::telemetry::{KnownSamples, SampleBatch, SeriesId};
-use alloy_system::internal::StateShare;
+use alloy_system::memory::StateShare;
 
 /// The memory of a line: its hash, its fingerprint, and a usual share of the compressed text.
 pub(super) const LINE_BYTES: usize = HASH_BYTES + 8;

@@ -15,7 +15,7 @@ use super::owed_markers::OwedMarkers;
 use super::page::{Counts, Exemplars, Found, FoundSamples, NewSeries, Reading, Renames, State};
 use alloy_formats::ByHash;
 use alloy_formats::telemetry::{KnownSamples, Metadata, STALE_NAN, SampleBatch};
-use alloy_system::internal::StatePool;
+use alloy_system::memory::StatePool;
 
 /// A group with fewer lines is small: it does not fill a record of the log.
 const SMALL_LINES: usize = 384;

@@ -66,28 +66,21 @@ mod tick;
 mod waiting;
 
 pub use fetch::{Compression, Fetcher, Limits};
-pub use metrics::{ScrapeMetrics, ScrapeMetrics as ScrapeFigures};
+pub use merged_targets::MergedTargets;
+pub use metrics::ScrapeMetrics;
 pub use page::PageError;
 pub use policy::{LabelPolicy, MetadataAudience, NamePolicy, Policy, TimestampPolicy};
+pub use reducer::{Arrival, BatchKind, Reducer, ScrapeResult, Start, StateDetail, TargetReducer};
 pub use schedule::now_ms;
+pub use scraper::grouping::Grouping;
+pub use scraper::job_targets::JobTargets;
+pub use scraper::preparation::{Preparation, Prepared};
+pub use scraper::table::TargetChanges;
 pub use series_rules::SeriesRules;
 pub use settings::Settings;
 pub use slot_file::SlotFile;
 pub use slots::{Begin, Slots};
 pub use spec::{Common, Spec, SpecError, UrlError};
+pub use target::given_page::GivenTarget;
 pub use target::{Before, Ended, Outcome, Series, can_scrape, live};
 pub use target_labels::TargetLabels;
-
-/// Items for the agent's other crates. They are no API, and may change in any version.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::merged_targets::MergedTargets;
-    pub use crate::reducer::{
-        Arrival, BatchKind, Reducer, ScrapeResult, Start, StateDetail, TargetReducer,
-    };
-    pub use crate::scraper::grouping::Grouping;
-    pub use crate::scraper::job_targets::JobTargets;
-    pub use crate::scraper::preparation::{Preparation, Prepared};
-    pub use crate::scraper::table::TargetChanges;
-    pub use crate::target::given_page::GivenTarget;
-}

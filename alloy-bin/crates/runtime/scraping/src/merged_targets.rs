@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use alloy_component::{Condition, Fault};
+use alloy_system::{Condition, Fault};
 
 const MERGED: Fault = Fault::warning(
     "Targets merged",
@@ -12,7 +12,6 @@ const MERGED: Fault = Fault::warning(
 
 /// The entry of one job in the list of problems.
 #[derive(Default)]
-#[doc(hidden)]
 pub struct MergedTargets(Condition);
 
 impl MergedTargets {

@@ -3,7 +3,7 @@
 
 use alloy_formats::ByHash;
 use alloy_formats::telemetry::{Labels, STALE_NAN, SampleBatch};
-use alloy_system::internal::StateShare;
+use alloy_system::memory::StateShare;
 
 /// The memory of a series beside its labels.
 const SERIES_BYTES: usize = 80;

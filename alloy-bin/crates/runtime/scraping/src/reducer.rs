@@ -12,7 +12,6 @@ use super::policy::MetadataAudience;
 use super::target_labels::TargetLabels;
 
 /// The rules of one component, with the state that its targets share.
-#[doc(hidden)]
 pub trait Reducer: Send + Sync {
     /// Begins to follow a target. This replaces an earlier run with the same key.
     fn start(&self, start: Start<'_>) -> Box<dyn TargetReducer>;
@@ -29,7 +28,6 @@ pub trait Reducer: Send + Sync {
 }
 
 /// The state of a [`Reducer`] for one target. Dropping it ends the target's part in sums and budgets.
-#[doc(hidden)]
 pub trait TargetReducer: Send + Sync {
     /// Returns an error if there is no memory for so many further series.
     fn check_room(&self, series: usize) -> anyhow::Result<()>;
@@ -48,7 +46,6 @@ pub trait TargetReducer: Send + Sync {
 }
 
 /// A target that begins a run.
-#[doc(hidden)]
 pub struct Start<'a> {
     /// The key of the target.
     pub key: u64,
@@ -69,7 +66,6 @@ pub struct Start<'a> {
 }
 
 /// The way in which a target has come to a run.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Arrival {
     /// No member has a state of the target.
@@ -85,7 +81,6 @@ pub enum Arrival {
 }
 
 /// The origin of a batch.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
 pub struct ScrapeResult<'a> {
     /// The time of samples that have none of their own.
@@ -97,7 +92,6 @@ pub struct ScrapeResult<'a> {
 }
 
 /// The reason for a batch.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BatchKind {
     /// The target has answered with a page.
@@ -109,7 +103,6 @@ pub enum BatchKind {
 }
 
 /// The content of a state.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StateDetail {
     /// The state says which series are sent.

@@ -16,8 +16,8 @@ use super::schedule::{Clocks, past_full_ms};
 use super::target::{Before, Ended, NoteSlots, Setup, TakenSlot, Target, Targets};
 use super::tick::Tick;
 use super::waiting::Waiting;
-use alloy_component::{essential, spawn};
-use alloy_ownership::internal::lock;
+use alloy_ownership::lock;
+use alloy_system::{essential, spawn};
 
 /// The longest time between two readings of the clocks, so that a change of the wall clock is noticed.
 const LOOK_AGAIN: Duration = Duration::from_secs(10);

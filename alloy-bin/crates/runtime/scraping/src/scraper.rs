@@ -10,6 +10,7 @@
 //! | `table.rs`, `listed.rs`, `updates.rs` | the targets of all jobs, and how changes reach them and the cluster |
 //! | `shown_labels.rs` | the labels of targets while pages show them |
 //! | `additions.rs`, `successors.rs`, `removals.rs`, `sent_markers.rs`, `waiting_markers.rs` | targets that come back, replace another, or end |
+//! | `first_slot.rs` | the slot with which a target starts here |
 //! | `unlisted.rs` | what sums need to know about targets that have left the list |
 //! | `taken_slots.rs` | the slots of a tick -> the owners, the file of slots, and the pages |
 //! | `renames.rs` | targets that another component goes on with |
@@ -18,6 +19,7 @@
 mod additions;
 mod copies;
 mod fallback;
+mod first_slot;
 pub(crate) mod grouping;
 mod job;
 pub(crate) mod job_targets;
@@ -40,7 +42,6 @@ use std::collections::HashMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
-use std::time::Duration;
 
 use anyhow::Context as _;
 use bytes::Bytes;
@@ -52,6 +53,7 @@ use tokio_util::sync::CancellationToken;
 use self::additions::Additions;
 use self::copies::Copies;
 use self::fallback::Fallback;
+use self::first_slot::{FirstSlot, Past, first_slot};
 use self::listed::Listed;
 pub use self::options::{Clustering, Options};
 pub use self::pace::{Pace, duration};
@@ -65,17 +67,14 @@ use self::updates::{Current, is_same, lock};
 use self::waiting_markers::WaitingMarkers;
 use crate::reducer::{Arrival, Reducer};
 use crate::scrape_loop::{Run, ScrapeLoop};
-use crate::slot_file::last_taken;
 use crate::slots::Slots;
 use crate::target::Setup;
 use crate::{Before, Ended, Fetcher, ScrapeMetrics, Series, Settings, SlotFile, Spec};
-use alloy_component::internal::long_work;
-use alloy_component::{Account, Context, Fanout, Removal};
+use alloy_component::{Context, Fanout, Removal, long_work};
 use alloy_formats::telemetry::{Page, SampleBatch, write_metrics};
 use alloy_http::HttpClient;
-use alloy_ownership::internal::Previewed;
-use alloy_ownership::{Origin, Ownership, Shard, Sharing, Turn, ZoneLabels};
-use alloy_system::internal::BoxFuture;
+use alloy_ownership::{Origin, Ownership, Previewed, Shard, Sharing, Turn, ZoneLabels};
+use alloy_system::{Account, BoxFuture};
 
 /// The targets of one component.
 pub struct Scraper {
@@ -104,17 +103,6 @@ pub struct Scraper {
     /// Set if other members can share the targets.
     copies: Option<Arc<Copies>>,
     removals: Option<Arc<Removals>>,
-}
-
-/// All targets of the component, including those that other members scrape.
-pub struct Plan {
-    /// The targets by their keys.
-    pub targets: HashMap<u64, (Arc<Spec>, Arc<Way>)>,
-    /// The receivers of the staleness markers of removed targets.
-    pub receivers: Fanout<SampleBatch>,
-    /// The interval at which this member tries to scrape targets that other members scrape for it.
-    /// `None`: `fallback` is off.
-    pub fallback: Option<Duration>,
 }
 
 /// The settings, the receivers and the HTTP client for scraping a target.
@@ -257,7 +245,7 @@ impl Scraper {
                 // After a stall the targets have moved already, or stay here. A flush would only delay them.
                 let keeper = self.shard.keeper();
                 let is_planned = stopped.iter().any(|(key, _)| keeper.may_act(*key));
-                flushing.spawn(alloy_component::inherit(async move {
+                flushing.spawn(alloy_system::inherit(async move {
                     if is_planned {
                         receivers.flush().await;
                     }
@@ -270,7 +258,7 @@ impl Scraper {
                     self.follow(&scrape_loop, &mut targets, &mut successors).await;
                 }
                 turn = self.shard.next() => {
-                    // The turn may come from a plan whose notification has not been seen yet.
+                    // The turn may come from a change whose notification has not been seen yet.
                     self.follow(&scrape_loop, &mut targets, &mut successors).await;
                     match turn {
                         Turn::Start { key, state, origin } => {
@@ -282,7 +270,7 @@ impl Scraper {
                             Some(running) => {
                                 running.run.stop();
                                 self.copies.iter().for_each(|copies| copies.note_stopping(key));
-                                stopping.spawn(alloy_component::inherit(async move { (key, running.run.ended().await) }));
+                                stopping.spawn(alloy_system::inherit(async move { (key, running.run.ended().await) }));
                             }
                             None => self.shard.stopped(key, None),
                         },
@@ -441,7 +429,7 @@ impl Scraper {
         }
     }
 
-    /// Starts scraping a target, if the plan still contains it.
+    /// Starts scraping a target, if it is still listed.
     fn begin(
         &self,
         scrape_loop: &ScrapeLoop,
@@ -466,34 +454,20 @@ impl Scraper {
             reducer: reducer.clone().map(|reducer| (reducer, arrival)),
             stop: CancellationToken::new(),
         };
-        let saved_ms = self.slot_of_last_run(key, &way.settings);
-        let done_ms = last_taken(before.done_ms, saved_ms, crate::now_ms());
-        let done_ms =
-            done_ms.map(|done_ms| done_ms.max(self.last_slots().remove(&key).unwrap_or(done_ms)));
-        // A target that comes back after more than one slot begins like a new one.
-        let absence_ms = 2 * way.settings.interval.as_millis() as i64;
-        let done_ms = done_ms.filter(|done_ms| {
-            let later_slot_ms = done_ms.saturating_add(absence_ms);
-            !self.additions().was_unlisted(key, later_slot_ms)
-        });
-        if let (Some(slot_ms), Series::Handed(_)) = (done_ms, &before.series) {
+        // After a doubtful state, a sum can add increases only from its first scrape on.
+        let lacks_values = matches!(arrival, Arrival::Doubtful | Arrival::Orphaned)
+            && reducer.as_ref().is_some_and(|reducer| reducer.has_sums());
+        let past = Past {
+            lacks_values,
+            ..self.past(key, before.done_ms, &way.settings)
+        };
+        let slots = Slots::new(key, way.settings.interval.as_millis() as i64);
+        let FirstSlot { taken_ms, done_ms } = first_slot(past, slots, crate::now_ms());
+        if let (Some(slot_ms), Series::Handed(_)) = (taken_ms, &before.series) {
             // The inherited series are not needed any more, so the copy for a successor contains
             // only the slot.
             self.shard.update_state(key, encode(slot_ms, &[]));
         }
-        let done_ms = done_ms.or_else(|| {
-            self.copies.as_ref()?;
-            let slots = Slots::new(key, way.settings.interval.as_millis() as i64);
-            self.additions().due_after_ms(key, slots, crate::now_ms())
-        });
-        let lacks_values = matches!(arrival, Arrival::Doubtful | Arrival::Orphaned);
-        let is_summed = reducer.as_ref().is_some_and(|reducer| reducer.has_sums());
-        let done_ms = match done_ms {
-            Some(done_ms) if is_summed && lacks_values => {
-                Some(scrape_at_once(key, &way.settings, done_ms))
-            }
-            other => other,
-        };
         let before = Before { done_ms, ..before };
         let identity = self.current().table.entry(key).map(|entry| entry.identity);
         let running = RunningTarget {
@@ -507,6 +481,25 @@ impl Scraper {
         // If this member has some of these series, too, the first scrape ends them once.
         self.add_replaced_series(key, &running);
         targets.insert(key, running);
+    }
+
+    /// Gathers what this member knows about the slots of a target that starts. `inherited_ms` is the slot in its state.
+    fn past(&self, key: u64, inherited_ms: Option<i64>, settings: &Settings) -> Past {
+        let saved_ms = self.slot_of_last_run(key, settings);
+        // This slot only corrects one that is too old. A target without any begins like a new one.
+        let stopped_ms = inherited_ms
+            .or(saved_ms)
+            .and_then(|_| self.last_slots().remove(&key));
+        let additions = self.additions();
+        Past {
+            inherited_ms,
+            saved_ms,
+            stopped_ms,
+            added_ms: additions.added_ms(key),
+            started_ms: additions.started_ms(),
+            is_shared: self.copies.is_some(),
+            lacks_values: false,
+        }
     }
 
     /// Gives a run the series of the target that it replaces, if another member has sent them.
@@ -644,7 +637,7 @@ impl Scraper {
         }
     }
 
-    /// Ends the series of a stopped target if the plan does not contain it.
+    /// Ends the series of a stopped target if it is not listed.
     async fn end_if_removed(&self, key: u64, mut ended: Option<Ended>) -> Option<Ended> {
         if let Some(ended) = ended.as_mut().filter(|_| !self.is_listed(key)) {
             self.end_series(key, ended).await;
@@ -682,18 +675,7 @@ impl Scraper {
     }
 }
 
-/// Returns a last slot with which the latest one is due again. A sum can add increases only from its first scrape on.
-fn scrape_at_once(key: u64, settings: &Settings, done_ms: i64) -> i64 {
-    let slots = Slots::new(key, settings.interval.as_millis() as i64);
-    let latest_ms = slots.last(crate::now_ms());
-    if done_ms == latest_ms {
-        done_ms - slots.interval_ms()
-    } else {
-        done_ms
-    }
-}
-
-/// Scrapes a target of the plan once, for a page.
+/// Scrapes a listed target once, for a page.
 async fn preview(current: Weak<Mutex<Current>>, key: u64) -> Result<Previewed, String> {
     let (spec, way) = find(&current, key).ok_or("the target is gone")?.resolve();
     let reducer = current

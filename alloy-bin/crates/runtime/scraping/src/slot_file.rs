@@ -23,8 +23,8 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard};
 
-use alloy_system::internal::storage_watch::checked_in;
 use alloy_system::storage;
+use alloy_system::storage_watch::checked_in;
 
 const ENTRY_BYTES: usize = 24;
 /// Maximum number of entries (24 MiB). Further targets wait for their next slot after a restart.
@@ -169,16 +169,6 @@ impl Places {
     }
 }
 
-/// Chooses between the slot that the cluster knows and the saved one. After a crash, the cluster can lack the last slot that
-/// this member has taken. But a saved slot in the future is from a wrong clock.
-pub(crate) fn last_taken(
-    shared_ms: Option<i64>,
-    saved_ms: Option<i64>,
-    now_ms: i64,
-) -> Option<i64> {
-    shared_ms.max(saved_ms.filter(|slot_ms| shared_ms.is_none() || *slot_ms <= now_ms))
-}
-
 /// Returns the content of the file, with zeros in the place of damaged entries.
 fn read_intact(path: &Path) -> Vec<u8> {
     let effect = "some targets may miss or repeat one scrape";
@@ -313,15 +303,6 @@ mod tests {
         let second = SlotFile::open(folder.path(), 100, LONG).unwrap();
         let forgotten = (1..=1000).filter(|key| second.last_life(*key).is_none());
         assert_eq!(Vec::from_iter(forgotten), [2, 5, 900]);
-    }
-
-    #[test]
-    fn a_later_saved_slot_replaces_that_of_the_cluster_unless_it_is_in_the_future() {
-        assert_eq!(last_taken(Some(10), Some(20), 20), Some(20));
-        assert_eq!(last_taken(Some(20), Some(10), 20), Some(20));
-        assert_eq!(last_taken(Some(10), Some(21), 20), Some(10));
-        assert_eq!(last_taken(Some(30), Some(20), 20), Some(30));
-        assert_eq!(last_taken(None, Some(21), 20), Some(21));
     }
 
     #[test]

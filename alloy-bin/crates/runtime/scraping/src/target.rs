@@ -46,9 +46,10 @@ use super::settings::Settings;
 use super::shared_target::SharedTarget;
 use super::slots::{Slots, Stamp};
 use super::spec::Spec;
-use alloy_component::{Fanout, Fault, report};
+use alloy_component::Fanout;
 use alloy_formats::telemetry::SampleBatch;
 use alloy_ownership::Keeper;
+use alloy_system::{Fault, report};
 
 const MISSED: Fault = Fault::warning(
     "Scrapes missed",

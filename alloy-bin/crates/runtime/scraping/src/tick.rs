@@ -15,7 +15,7 @@ use super::schedule::Clocks;
 use super::scrape_loop::Inbox;
 use super::settings::Settings;
 use super::target::{Scrape, Scraped, Target, Targets};
-use alloy_component::{essential, spawn};
+use alloy_system::{essential, spawn};
 
 /// The longest wait for the pages of a tick: half of the longest time between two ticks.
 const PATIENCE_MAX: Duration = Duration::from_millis(50);

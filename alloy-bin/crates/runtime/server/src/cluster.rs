@@ -13,7 +13,7 @@ use axum::{Json, Router};
 use serde::{Deserialize, Serialize};
 
 use super::routes::State;
-use alloy_component::internal::long_work;
+use alloy_component::long_work;
 use alloy_ownership::{
     Change, Explanation, Filter, KeyFacts, Newcomer, Owned, Peer, Plan, PlanError, Problem,
     SimulatedLoad, Simulation,

@@ -11,10 +11,11 @@ use axum::{Json, Router};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::internal::Progress;
 use super::routes::State;
-use alloy_component::{Account, SharedTarget, Watcher};
+use crate::progress::Progress;
+use alloy_component::{SharedTarget, Watcher};
 use alloy_relabel::Rules;
+use alloy_system::Account;
 
 /// Access to the running components.
 pub trait Components: Send + Sync {
@@ -47,7 +48,6 @@ pub trait Components: Send + Sync {
     }
 
     /// Returns the state that `alloy doctor` waits for, or compares between members.
-    #[doc(hidden)]
     fn progress(&self) -> Progress {
         Progress::default()
     }
@@ -64,7 +64,6 @@ pub trait Components: Send + Sync {
     fn details(&self, id: &str) -> Option<Details>;
 
     /// Returns the arguments of [`Components::details`]. Lists may end after `elements_max` elements.
-    #[doc(hidden)]
     fn arguments(&self, id: &str, _elements_max: usize) -> Option<Vec<serde_json::Value>> {
         Some(self.details(id)?.arguments)
     }

@@ -19,6 +19,7 @@
 //! | `cluster.rs` | `/api/v0/cluster/...`: members, owners of keys and the reasons |
 //! | `components.rs` | `/api/v0/web/components`: the running components with their health and arguments |
 //! | `problems.rs` | `/api/v0/problems`, `/api/v0/cluster/problems`: what is wrong now |
+//! | `progress.rs` | the state that a member reports beside its problems |
 //! | `targets.rs` | the scrape targets of the cluster with their states |
 //! | `series.rs` | the largest metrics and labels of some targets |
 //! | `process.rs` | `process_*`: metrics of the agent's process |
@@ -31,7 +32,6 @@
 //! | `front.rs` | TLS and passwords between the port and the routes |
 //! | `other_sites.rs` | refuses what a browser asks for on behalf of another site |
 //! | `tls.rs` | converts the block to a rustls configuration, again whenever a file changes |
-//! | `internal.rs` | items for the agent's other crates |
 #![forbid(unsafe_code)]
 
 mod body;
@@ -43,8 +43,6 @@ mod events;
 mod forwarder;
 mod front;
 mod intake;
-#[doc(hidden)]
-pub mod internal;
 mod listener;
 mod opening;
 mod other_sites;
@@ -53,9 +51,9 @@ mod prefix;
 mod probes;
 mod problems;
 mod process;
+pub mod progress;
 mod rates;
 mod receiver;
-mod released;
 mod routes;
 #[cfg(feature = "ui")]
 mod series;
@@ -78,18 +76,20 @@ pub use cors::Cors;
 pub use front::{Front, Protection};
 pub use intake::{Refusal, RequestMetrics, count_refusal};
 pub use listener::{Divert, Limits, Listener, UNREAD, gives_up, handshake};
+pub use opening::{Opening, ports_tried};
+pub use other_sites::refuse_other_sites;
 pub use port::{Listen, Port, PortBlock};
 pub use prefix::PathPrefix;
+pub use probes::leave_work_to;
 pub use problems::SavedLosses;
 pub use process::ProcessMetrics;
 pub use receiver::{Intake, Push, PushApi, PushConfig, PushReceiver, push_route};
-pub use released::{ProcessFigures, RequestFigures, Room, receive};
 pub use routes::{Reload, State, router};
 pub use settings::{HttpBlock, TlsBlock};
 pub use support::Support;
 pub use tail::{LiveDebugging, Tail};
 pub use tls::Tls;
-pub use tls_faults::report_handshake;
+pub use tls_faults::{refuse_tls, report_handshake};
 #[cfg(feature = "ui")]
 pub use ui::LagHistory;
 

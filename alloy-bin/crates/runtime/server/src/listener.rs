@@ -28,8 +28,7 @@ use super::other_sites::PlainAddress;
 use super::probes::log_aside;
 use super::sockets::listen_tcp;
 use super::tls_faults::{refuse_tls, report_handshake, report_plain_client};
-use alloy_system::internal::BoxFuture;
-use alloy_system::{inherit, spawn_blocking};
+use alloy_system::{BoxFuture, inherit, spawn_blocking};
 
 /// The longest time until a connection must have sent its first bytes.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);

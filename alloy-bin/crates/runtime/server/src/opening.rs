@@ -16,10 +16,8 @@ const RETRY: std::ops::Range<Duration> = Duration::from_millis(250)..Duration::f
 static UNTRIED: LazyLock<watch::Sender<()>> = LazyLock::new(watch::Sender::default);
 
 /// A port that counts as untried until [`Opening::end`] is called, or this value is dropped.
-#[doc(hidden)]
 pub struct Opening(Mutex<Option<watch::Receiver<()>>>);
 
-#[doc(hidden)]
 impl Opening {
     /// Opens the port of a component, which is given by its ID and the address. Another component may use the port until
     /// it has stopped, so this retries until the port is free. Returns `None` after `stop`.
@@ -62,7 +60,6 @@ impl Opening {
 }
 
 /// Waits until each announced port has been tried.
-#[doc(hidden)]
 pub async fn ports_tried() {
     UNTRIED.closed().await;
 }

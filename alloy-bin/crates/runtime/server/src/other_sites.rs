@@ -35,7 +35,6 @@ const OTHER_NAME: &str = "This agent does not know the host name in the URL, whi
 pub(super) struct PlainAddress(pub(super) SocketAddr);
 
 /// Returns a router that refuses the requests of other sites. `hosts` are the names of this machine, besides `localhost`.
-#[doc(hidden)]
 pub fn refuse_other_sites(hosts: Vec<String>, routes: Router) -> Router {
     routes.layer(from_fn_with_state(Arc::from(hosts), guard))
 }

@@ -12,7 +12,7 @@ use super::opening::Opening;
 use super::settings::HttpBlock;
 use alloy_component::Health;
 use alloy_config::{Body, Decode};
-use alloy_system::internal::BoxFuture;
+use alloy_system::BoxFuture;
 
 /// The wait before a component tries to open its port again: it doubles from the first to the last
 /// of these values.

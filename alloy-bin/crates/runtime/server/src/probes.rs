@@ -14,8 +14,7 @@ use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::routes::State;
-use alloy_system::internal::storage_watch;
-use alloy_system::{Account, inherit, spawn_blocking};
+use alloy_system::{Account, inherit, spawn_blocking, storage_watch};
 
 pub(super) const READY: &str = "/-/ready";
 pub(super) const HEALTHY: &str = "/-/healthy";
@@ -24,7 +23,6 @@ pub(super) const HEALTHY: &str = "/-/healthy";
 const REPORTS_MAX: usize = 16;
 
 /// Returns a router that runs all requests but the probes on `workers`.
-#[doc(hidden)]
 pub fn leave_work_to(workers: Handle, routes: Router) -> Router {
     routes.layer(from_fn_with_state(workers, dispatch))
 }

@@ -3,8 +3,7 @@
 use std::fs;
 
 use alloy_formats::telemetry::{Collect, Page, write_metrics};
-use alloy_system::internal::StatePool;
-use alloy_system::memory::Budget;
+use alloy_system::memory::{Budget, StatePool};
 
 /// The collector. It reads `/proc/self` at each scrape; a system without this folder has no such metrics.
 pub struct ProcessMetrics;

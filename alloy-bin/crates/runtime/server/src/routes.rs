@@ -90,7 +90,6 @@ pub trait Reload: Send + Sync {
     async fn reload(&self) -> Result<(), String>;
 
     /// Does the same, and returns the result in a sentence. With a version, it loads exactly that one, without a trial.
-    #[doc(hidden)]
     async fn reload_or_force(&self, version: Option<String>) -> Result<String, String> {
         match version {
             Some(_) => Err("this agent cannot force a version".to_owned()),

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use super::routes::State;
-use alloy_component::internal::long_work;
+use alloy_component::long_work;
 use alloy_config::shown_label;
 use alloy_ownership::{Fact, KeyFacts};
 

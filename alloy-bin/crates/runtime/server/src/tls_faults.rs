@@ -7,7 +7,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::probes::log_aside;
-use alloy_http::internal::is_plain_peer;
+use alloy_http::is_plain_peer;
 use alloy_system::{Account, Fault, Severity, report};
 
 const HANDSHAKE: Fault = Fault::error(
@@ -47,7 +47,6 @@ pub(super) fn report_plain_client() {
 
 /// Checks a new connection to a port without TLS. If it begins with a handshake (RFC 8446, section 5.1), this function
 /// reports and answers that, and returns `None`. Otherwise nothing is read.
-#[doc(hidden)]
 pub async fn refuse_tls(stream: TcpStream) -> Option<TcpStream> {
     let mut head = [0; 6];
     let _bytes_or_silence = timeout(HELLO_PATIENCE, stream.peek(&mut head)).await;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::rule::{COMMA, Rule};
 use alloy_config::{Body, Decode};
 use alloy_ownership::Sharing;
-use alloy_scraping::internal::Grouping;
+use alloy_scraping::Grouping;
 use alloy_scraping::scraper::Clustering;
 
 /// The most `aggregate` blocks of a component. Each new series is compared with all of them.
@@ -13,7 +13,6 @@ const RULES_MAX: usize = 1000;
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 /// The arguments that all components that scrape have in common.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq)]
 pub struct Arguments {
     pub(crate) rules: Vec<Rule>,

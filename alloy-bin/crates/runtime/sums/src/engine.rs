@@ -11,11 +11,11 @@ use crate::state_file::States;
 use crate::sums::Due;
 use crate::target::{Shared, Target};
 use crate::written::Written;
-use alloy_component::internal::SeriesPath;
+use alloy_component::SeriesPath;
 use alloy_formats::telemetry::{AHEAD_MS_MAX, Labels, Page, write_metrics};
 use alloy_ownership::Sharing;
-use alloy_scraping::internal::StateDetail;
-use alloy_system::internal::StateShare;
+use alloy_scraping::StateDetail;
+use alloy_system::memory::StateShare;
 
 /// The time for which the series of a target that has left are still saved. A member's stop takes less.
 const DEPARTED_MS: i64 = 120_000;
@@ -270,7 +270,7 @@ impl Locked {
     }
 
     #[cfg(test)]
-    pub(crate) fn use_pool(&mut self, pool: &std::sync::Arc<alloy_system::internal::StatePool>) {
+    pub(crate) fn use_pool(&mut self, pool: &std::sync::Arc<alloy_system::memory::StatePool>) {
         self.memory = pool.share();
     }
 }

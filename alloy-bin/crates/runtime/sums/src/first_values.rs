@@ -3,7 +3,7 @@
 //! A first value counts only if the page says that the counter was created after the target's last good page. Any other counter may be
 //! old, and new only to the agent.
 
-use alloy_scraping::internal::ScrapeResult;
+use alloy_scraping::ScrapeResult;
 
 /// The time by which a creation may lie after the beginning of its scrape. A later one shows that the target's clock is ahead.
 const AHEAD_MS_MAX: i64 = 2000;

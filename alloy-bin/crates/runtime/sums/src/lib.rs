@@ -49,14 +49,9 @@ mod unit;
 mod way_out;
 mod written;
 
+pub use arguments::Arguments;
+pub use reduction::{Reduction, Trial};
 pub use replicas::sharing_for;
-
-/// Items for the agent's other crates. They are no API, and may change in any version.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::arguments::Arguments;
-    pub use crate::reduction::{Reduction, Trial};
-}
 
 #[cfg(test)]
 mod tests;

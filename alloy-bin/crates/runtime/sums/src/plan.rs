@@ -11,7 +11,7 @@ use crate::state::State;
 use crate::sums::bytes_of_sum;
 use crate::unit::Unit;
 use crate::way_out;
-use alloy_component::internal::SeriesPath;
+use alloy_component::SeriesPath;
 use alloy_formats::telemetry::{
     CUSTOM_BUCKETS_SCHEMA, KnownSamples, Labels, LabelsRef, Metadata, NativeHistogram, Place,
     STALE_NAN, SampleBatch,

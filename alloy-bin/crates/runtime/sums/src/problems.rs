@@ -5,8 +5,8 @@ use std::fmt::Display;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use crate::plan::{Remark, Unsummed};
-use alloy_component::{Condition, Fault, Reason};
 use alloy_ownership::Sharing;
+use alloy_system::{Condition, Fault, Reason};
 
 pub(crate) const OVER_LIMIT: Reason = Reason::filtered("series_limit");
 

@@ -15,14 +15,13 @@ use crate::rule::PART_LABEL;
 use crate::state::{SeriesState, State};
 use crate::sums::{Birth, MEMORY_MS};
 use crate::target::{Beginning, Reduced, Shared, Target};
-use alloy_component::internal::{SeriesPath, long_work};
-use alloy_component::{Condition, discard};
+use alloy_component::{SeriesPath, long_work};
 use alloy_formats::telemetry::{KnownSamples, Labels, SampleBatch, SeriesId};
 use alloy_scraping::MetadataAudience::{self, Nobody};
-use alloy_scraping::internal::{
-    Arrival, BatchKind, Reducer, ScrapeResult, Start, StateDetail, TargetReducer,
+use alloy_scraping::{
+    Arrival, BatchKind, Reducer, ScrapeResult, Start, StateDetail, TargetReducer, now_ms,
 };
-use alloy_scraping::now_ms;
+use alloy_system::{Condition, discard};
 
 /// The longest time between the moves of two targets of a group: a new owner waits so long for the old one.
 const MOVE_MS_MAX: i64 = 30_000;

@@ -16,13 +16,11 @@ use crate::reducer::Rules;
 use crate::schedule::Schedule;
 use crate::state_file::{self, States};
 use crate::sums::Due;
-use alloy_component::internal::long_work;
-use alloy_component::{Account, Condition, Context, Fanout, Removal, WriterName, discard, report};
+use alloy_component::{Context, Fanout, Removal, WriterName, long_work};
 use alloy_formats::telemetry::{Page, SampleBatch};
 use alloy_ownership::Sharing;
-use alloy_scraping::internal::{Reducer, StateDetail};
-use alloy_scraping::now_ms;
-use alloy_system::internal::BoxFuture;
+use alloy_scraping::{Reducer, StateDetail, now_ms};
+use alloy_system::{Account, BoxFuture, Condition, discard, report};
 
 /// The time in which the moves of targets are collected for one write.
 const MOVE_PAUSE: Duration = Duration::from_millis(250);
@@ -38,7 +36,6 @@ const OWED_MAX: usize = 64;
 const UNUSED_LISTED_MAX: usize = 20;
 
 /// The sums and budgets of one component.
-#[doc(hidden)]
 pub struct Reduction {
     id: Arc<str>,
     /// The name of the agent in `summed_by`.
@@ -335,7 +332,7 @@ impl Writer<'_> {
 
     async fn save(&self, states: States) {
         let folder = self.reduction.storage.clone();
-        let saving = alloy_component::spawn_blocking(move || state_file::write(&folder, &states));
+        let saving = alloy_system::spawn_blocking(move || state_file::write(&folder, &states));
         if let Ok(Err(error)) = saving.await {
             report(
                 &STATE_UNUSABLE,
@@ -346,7 +343,6 @@ impl Writer<'_> {
 }
 
 /// The sums and budgets of a component that does not run, for `alloy test`.
-#[doc(hidden)]
 pub struct Trial(Arc<Rules>);
 
 impl Trial {

@@ -3,7 +3,7 @@
 use crate::kinds::Addition;
 use alloy_config::{Body, Decode};
 use alloy_formats::telemetry::{Labels, LabelsRef};
-use alloy_relabel::internal::Selector;
+use alloy_relabel::Selector;
 
 /// The label that names the member and the component whose part of a sum a series is.
 pub(crate) const PART_LABEL: &str = "summed_by";

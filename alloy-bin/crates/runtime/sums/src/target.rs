@@ -13,7 +13,7 @@ use crate::sums::{Birth, MEMORY_MS, SumId, Sums};
 use crate::unit::UNKNOWN_METRIC;
 use alloy_formats::ByHash;
 use alloy_formats::telemetry::{KnownSamples, Partition, STALE_NAN, SeriesId};
-use alloy_scraping::internal::{BatchKind, ScrapeResult};
+use alloy_scraping::{BatchKind, ScrapeResult};
 
 /// The memory of a series that the page does not have.
 const ABSENT_BYTES: usize = size_of::<Absent>() + 32;

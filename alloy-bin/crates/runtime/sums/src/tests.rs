@@ -19,14 +19,14 @@ use crate::reducer::Rules;
 use crate::reduction::rules;
 use crate::state_file::States;
 use crate::sums::Due;
-use alloy_component::{Account, Target};
+use alloy_component::Target;
 use alloy_config::syntax::{self, Sources};
 use alloy_config::{Body, Decode, Scope, decode_block};
 use alloy_formats::telemetry::SampleBatch;
 use alloy_ownership::Sharing;
-use alloy_scraping::internal::{Arrival, GivenTarget};
 use alloy_scraping::scraper::Options;
-use alloy_scraping::{Spec, now_ms};
+use alloy_scraping::{Arrival, GivenTarget, Spec, now_ms};
+use alloy_system::Account;
 
 const SUM: &str = r#"aggregate { match = "{}"; without = ["instance", "pod"] }"#;
 

@@ -2,7 +2,7 @@
 
 use crate::plan::{Remark, Unsummed};
 use crate::rule::{PART_LABEL, Rule};
-use alloy_component::internal::SeriesPath;
+use alloy_component::SeriesPath;
 use alloy_formats::telemetry::{Labels, LabelsRef};
 
 /// Returns the sum to which a rule adds a series, with the labels that name its tenants. The remark says that the rule

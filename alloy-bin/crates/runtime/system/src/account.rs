@@ -11,10 +11,9 @@ use std::time::Instant;
 
 use tokio::sync::Notify;
 
-use crate::internal::{Attempts, Counts};
 use crate::problems::{Discarded, Problem, Problems};
 use crate::rate::Rate;
-use crate::{Fate, Reason};
+use crate::{Attempts, Counts, Fate, Reason};
 
 /// The most senders whose rates a component keeps. Only reloads that rename components reach this number.
 const SENDERS_MAX: usize = 4096;
@@ -190,7 +189,6 @@ impl Account {
     }
 
     /// Does the same for a number of batches that share their fate. `items` is the sum of their items.
-    #[doc(hidden)]
     pub async fn take_several<E: Display>(
         &self,
         batches: u64,
@@ -250,7 +248,6 @@ impl Account {
 
     /// Returns the batches that this component has passed on. One has succeeded unless later components have filtered
     /// out all its items.
-    #[doc(hidden)]
     pub fn arrivals(&self) -> Attempts {
         Attempts {
             succeeded: self.0.arrived_batches.load(Relaxed),
@@ -312,13 +309,11 @@ impl Account {
     }
 
     /// Returns the time of the last delivery, in seconds since the Unix epoch.
-    #[doc(hidden)]
     pub fn last_delivery_s(&self) -> Option<u64> {
         Some(self.0.delivered_s.load(Relaxed)).filter(|time_s| *time_s > 0)
     }
 
     /// Locks the counts that are kept beside the balance.
-    #[doc(hidden)]
     pub fn counts(&self) -> MutexGuard<'_, Counts> {
         lock(&self.0.counts)
     }

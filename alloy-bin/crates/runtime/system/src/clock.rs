@@ -5,7 +5,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The time at which `alloy test` has stopped the clock, in nanoseconds since the Unix epoch. Zero: the clock runs.
-pub(crate) static FIXED_NS: AtomicU64 = AtomicU64::new(0);
+static FIXED_NS: AtomicU64 = AtomicU64::new(0);
 
 /// Returns the nanoseconds since the Unix epoch.
 pub fn now_ns() -> i64 {
@@ -15,6 +15,11 @@ pub fn now_ns() -> i64 {
 /// Returns the seconds since the Unix epoch.
 pub fn now_s() -> u64 {
     since_epoch().as_secs()
+}
+
+/// Stops the clock of [`now_ns`] for the whole process. Zero lets it run again.
+pub fn fix_clock(at_ns: u64) {
+    FIXED_NS.store(at_ns, Ordering::Relaxed);
 }
 
 fn since_epoch() -> Duration {

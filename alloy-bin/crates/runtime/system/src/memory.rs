@@ -5,7 +5,7 @@
 //! that it fits beside some small ones.
 
 mod limit;
-pub(crate) mod state;
+mod state;
 #[cfg(test)]
 mod tests;
 
@@ -21,6 +21,7 @@ use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
 pub use limit::limit_bytes;
+pub use state::{StatePool, StateShare};
 
 /// The largest default budget. Data in flight needs no more, however large the machine is.
 const DEFAULT_BYTES_MAX: u64 = 1 << 30;

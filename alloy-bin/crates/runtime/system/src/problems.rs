@@ -159,7 +159,6 @@ impl Problem {
     }
 
     /// True if another fault of the component can be the cause; see [`Fault::symptom`].
-    #[doc(hidden)]
     pub fn is_symptom(&self) -> bool {
         self.is_symptom
     }

@@ -1,5 +1,8 @@
 //! The descriptions of discarded data and of work that is not done. Each is a constant next to the code that uses it.
 
+/// Another member has adopted these records, has delivered the same scrapes, or reads these lines of a shared file again.
+pub const SENT_ELSEWHERE: Reason = Reason::filtered("sent_by_another_member");
+
 /// The importance of a problem, the highest first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
@@ -152,7 +155,6 @@ impl Fault {
     }
 
     /// Marks a fault that another fault of its component can cause. The list then shows it as a part of that one.
-    #[doc(hidden)]
     #[must_use]
     pub const fn symptom(mut self) -> Self {
         self.is_symptom = true;

@@ -212,7 +212,6 @@ pub fn replace(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> 
 ///
 /// # Errors
 /// `InvalidData` if the file was damaged, or the system's error. Both are logged already.
-#[doc(hidden)]
 pub fn load<T>(
     path: &Path,
     effect: &str,
@@ -226,7 +225,6 @@ pub fn load<T>(
 
 /// Keeps and reports a damaged file, and replaces it by its intact part, or removes it if that is
 /// empty. Blocks.
-#[doc(hidden)]
 pub fn repair(path: &Path, intact: &[u8], effect: &str) {
     // After a failure the file stays as it is, and the next start tries again.
     if keep_damaged(path, effect).is_ok() {
@@ -241,7 +239,6 @@ pub fn repair(path: &Path, intact: &[u8], effect: &str) {
 ///
 /// # Errors
 /// The file cannot be kept. This is logged already.
-#[doc(hidden)]
 pub fn keep_damaged(path: &Path, effect: &str) -> io::Result<()> {
     report_damage(path, effect);
     keep(path).inspect_err(|error| {
@@ -250,7 +247,6 @@ pub fn keep_damaged(path: &Path, effect: &str) -> io::Result<()> {
 }
 
 /// Reports a damaged file that needs no copy, or has one already.
-#[doc(hidden)]
 pub fn report_damage(path: &Path, effect: &str) {
     tracing::warn!(file = %path.display(), effect, "a file in the storage folder is damaged");
 }

@@ -8,6 +8,12 @@ use tokio::time::Instant;
 
 use crate::{Account, Fault, report};
 
+/// A future whose code is compiled once, in the crate that makes it.
+///
+/// The body of an `async fn` becomes machine code in each crate that awaits it, with all that it
+/// awaits in turn. So a large one that several crates use awaits a plain function with this result.
+pub type BoxFuture<'a, T> = std::pin::Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
 /// The pause between a failure and the next start. It is doubled each time, up to the limit.
 const PAUSE: std::ops::Range<Duration> = Duration::from_secs(1)..Duration::from_secs(60);
 /// The running time after which earlier failures no longer count.

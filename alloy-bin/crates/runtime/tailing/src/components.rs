@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, SystemTime};
 
 use alloy_component::Removal;
-use alloy_ownership::internal::lock;
+use alloy_ownership::lock;
 
 /// The interval at which a new component checks whether the removed ones have stopped.
 const STOP_POLL: Duration = Duration::from_millis(20);

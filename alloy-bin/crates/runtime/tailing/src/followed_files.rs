@@ -19,7 +19,7 @@ use crate::legacy::Offsets;
 use crate::pool::{READERS_MAX, Report};
 use crate::predecessors::Predecessors;
 use crate::{Begin, Bookmark, Bookmarks, Boot, Event, Journal, Metrics, Pool, Position, Recovery};
-use alloy_component::internal::{FolderWatches, Scope};
+use alloy_component::files::{FolderWatches, Scope};
 use alloy_component::{Context, Fanout, Health, LogsReceiver};
 use alloy_formats::telemetry::{Collect, Labels, LogBatch, Page};
 use alloy_ownership::{Inherited, Origin, Ownership, Sharing, Turn};

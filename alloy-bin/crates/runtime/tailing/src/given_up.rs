@@ -7,7 +7,7 @@ use std::os::unix::fs::{DirEntryExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use alloy_component::{Reason, discard};
+use alloy_system::{Reason, discard};
 
 pub(super) const LATE_LINES: Reason = Reason::lost(
     "file_given_up",

@@ -30,8 +30,8 @@ use bytes::Buf;
 use twox_hash::XxHash64;
 
 use super::Position;
-use alloy_system::internal::storage_watch::checked_in;
 use alloy_system::storage;
+use alloy_system::storage_watch::checked_in;
 
 /// The name of the file in the component's folder.
 const FILE: &str = "bookmarks.journal";

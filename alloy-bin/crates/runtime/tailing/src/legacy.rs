@@ -143,7 +143,6 @@ fn entries(path: &Path) -> io::Result<Vec<(String, String, String)>> {
 
 /// Returns the file in which Grafana Alloy has left the positions of the component with this folder, if there is
 /// one. As in Alloy, an empty file does not count. Blocks.
-#[doc(hidden)]
 pub fn alloy_file(storage: &Path) -> Option<PathBuf> {
     let path = storage.join("positions.yml");
     let has_content = path.metadata().is_ok_and(|file| file.len() > 0);
@@ -152,7 +151,6 @@ pub fn alloy_file(storage: &Path) -> Option<PathBuf> {
 
 /// Returns the times up to which Grafana Alloy has read containers or events, by its name for each. The unit depends
 /// on the component. An unreadable file is only logged: lines that are sent again have their old timestamps. Blocks.
-#[doc(hidden)]
 pub fn alloy_times(storage: &Path) -> BTreeMap<String, i64> {
     let Some(path) = alloy_file(storage) else {
         return BTreeMap::new();

@@ -55,7 +55,6 @@ mod cri_parts;
 mod disk;
 pub mod followed_files;
 mod follower;
-#[doc(hidden)]
 pub mod for_alloy;
 mod given_up;
 mod identity;
@@ -86,9 +85,7 @@ pub use cri_parts::is_cri_part;
 pub use follower::{Chunk, Ending, Extent, Follower, Growth, Limits};
 pub use identity::{Fingerprint, Identity, Preceding};
 pub use journal::{Boot, Journal, Noted};
-pub use legacy::{LegacyPositions, legacy_entries, legacy_positions};
-#[doc(hidden)]
-pub use legacy::{alloy_file, alloy_times};
+pub use legacy::{LegacyPositions, alloy_file, alloy_times, legacy_entries, legacy_positions};
 pub use metrics::{FileMetrics, Metrics};
 pub use packed::Format;
 pub use pool::{Event, Pool, PoolOptions, Source};

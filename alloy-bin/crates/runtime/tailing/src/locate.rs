@@ -12,7 +12,7 @@ use super::disk;
 use super::packed::Format;
 use super::position::DISTINCT_BYTES;
 use super::rotated::{self, Listing, Rotated};
-use alloy_component::{Reason, discard};
+use alloy_system::{Reason, discard};
 
 const ROTATED_UNREADABLE: Reason = Reason::lost(
     "file_unreadable",

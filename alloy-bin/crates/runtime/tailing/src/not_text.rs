@@ -1,6 +1,6 @@
 //! Files whose bytes give no lines, recognized by their beginning.
 
-use alloy_component::Fault;
+use alloy_system::Fault;
 
 const COMPRESSED: Fault = Fault::notice(
     "File compressed",

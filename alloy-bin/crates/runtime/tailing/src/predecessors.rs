@@ -15,8 +15,7 @@ use super::components::{Component, Components};
 use super::journal::path_hash;
 use super::tail::Slot;
 use super::{Bookmarks, Boot, Journal, Position};
-use alloy_ownership::Sharing;
-use alloy_ownership::internal::FormerStates;
+use alloy_ownership::{FormerStates, Sharing};
 
 /// The mark in the folder of a predecessor.
 const REPLACED: &str = "replaced";

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::follower::Chunk;
 use alloy_component::Unfinished;
-use alloy_component::log_source::internal::Question;
+use alloy_component::log_source::Question;
 
 /// A function that returns the lines of a chunk that the receivers prefer to get later.
 pub type Ask<'a> = &'a dyn Fn(&Chunk) -> Option<Unfinished>;

@@ -21,8 +21,7 @@ use super::{Journal, Metrics, Noted, Position};
 use alloy_component::Fanout;
 use alloy_component::files::path_to_text;
 use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream, Origin};
-use alloy_ownership::Keeper;
-use alloy_ownership::internal::Readers;
+use alloy_ownership::{Keeper, Readers};
 use alloy_system::now_ns;
 
 /// The number of blocks that a reader delivers before it makes room for other files.

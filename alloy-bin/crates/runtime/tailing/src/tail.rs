@@ -19,7 +19,7 @@ use super::packed::Format;
 use super::put_off::{Ask, Asking, PutOff};
 use super::text::Encoding;
 use super::{FileMetrics, Metrics, Position};
-use alloy_component::{Fault, Reason, discard, report};
+use alloy_system::{Fault, Reason, discard, report};
 use copies::CopyWait;
 pub(crate) use leaving::Whereabouts;
 pub(crate) use lingering::{LINGER, SavedLingering, Slot};

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use rustix::fs::inotify::{self, ReadFlags, WatchFlags};
 use tokio::time::{Duration, Instant};
 
-use alloy_component::internal::note_no_watch;
+use alloy_component::files::note_no_watch;
 
 /// File systems that report every change: ext, XFS, Btrfs, F2FS, ZFS, tmpfs. Network file systems
 /// do not, and overlays report only some. Writes through a memory mapping are not reported either.

@@ -33,15 +33,8 @@ pub use attribute::{Attribute, Wanted};
 pub use kept::{Kept, MARK_BYTES, Record, marks_of};
 pub use limit::{Composite, Limit, Part};
 pub use metrics::{Limits, Outcome, PolicyMetrics, SamplerMetrics};
-pub use metrics::{PolicyMetrics as PolicyFigures, SamplerMetrics as Figures};
 pub use moving::{Entry, Moving, State, read_moved};
 pub use policy::{Policy, Rule, Trace, trace_id_threshold};
-pub use sampler::{TailSampler, WasOwner};
+pub use sampler::{LaterMarks, TailSampler, WasOwner};
 pub use sharing::{Owner, Shared, input};
 pub use trace_id::TraceId;
-
-/// Items for the agent's other crates. They are no API, and may change in any version.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::sampler::LaterMarks;
-}

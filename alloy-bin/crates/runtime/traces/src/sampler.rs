@@ -8,7 +8,6 @@ use bytes::Bytes;
 
 use self::absent::Absent;
 pub use self::absent::WasOwner;
-#[doc(hidden)]
 pub use self::replay::LaterMarks;
 use crate::kept::{Kept, Record};
 use crate::metrics::{Limits, Outcome, PolicyMetrics, SamplerMetrics};
@@ -113,7 +112,6 @@ impl TailSampler {
     }
 
     /// Changes the limit for the size of all traces.
-    #[doc(hidden)]
     pub fn set_bytes_max(&mut self, bytes: usize) {
         self.limits.bytes_max = bytes;
     }
@@ -134,7 +132,6 @@ impl TailSampler {
     }
 
     /// Returns true if a message of this size is within the limit of bytes. It always is if there is nothing else.
-    #[doc(hidden)]
     pub fn fits(&self, bytes: usize) -> bool {
         self.bytes == 0 || self.bytes + bytes <= self.limits.bytes_max
     }

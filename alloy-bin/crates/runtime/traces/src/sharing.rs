@@ -20,9 +20,8 @@ use crate::{Moving, TraceId, WasOwner};
 use alloy_component::{Attempt, ConsumeError, Consumer, Context, OtelConsumer};
 use alloy_formats::telemetry::{Collect, OtlpBatch, Page, Signal, metrics};
 use alloy_otlp_core::{check_otlp, group_otlp, otlp_part};
-use alloy_ownership::internal::Placement;
 use alloy_ownership::{
-    Ownership, REQUEST_BYTES_MAX, Recipient, Relay, Route, Sharing, Undelivered,
+    Ownership, Placement, REQUEST_BYTES_MAX, Recipient, Relay, Route, Sharing, Undelivered,
 };
 
 /// The size above which the spans for a member are sent in several requests.
@@ -211,7 +210,6 @@ impl Shared {
     }
 
     /// Returns true if another member may go on with the traces of this one.
-    #[doc(hidden)]
     pub fn may_another_stay(&self) -> bool {
         self.here.placement.may_another_stay()
     }
@@ -301,7 +299,7 @@ impl Consumer<OtlpBatch> for Shared {
             let mut offers = JoinSet::new();
             for (owner, part) in rest.drain(..).flat_map(|part| by_owner(&route, &part)) {
                 let member = owner.map(|index| route.name(index).to_owned());
-                offers.spawn(alloy_component::inherit(
+                offers.spawn(alloy_system::inherit(
                     Attempt::current().scope(self.clone().offer(member, part)),
                 ));
             }

@@ -71,7 +71,6 @@ struct Source {
 
 impl Sources {
     /// Returns the ids of all texts.
-    #[doc(hidden)]
     pub fn ids(&self) -> impl Iterator<Item = SourceId> + use<> {
         (0..self.sources.len() as u32).map(SourceId)
     }

@@ -6,12 +6,11 @@ use super::{Files, sharing, with_role};
 use crate::documents::Role;
 use crate::field::Kind::{Boolean, Ignored, List, Needless, Number, Size, Text};
 use crate::field::{Field, renamed, same};
-use crate::internal::Format;
 use crate::output::{Block, Expression};
 use crate::rules::Rules;
 use crate::section::Section;
 use crate::value::Value;
-use crate::{units, variables, vmagent};
+use crate::{Format, units, variables, vmagent};
 
 /// The settings that `global` and each job have.
 pub(super) const INHERITED: &[Field] = &[

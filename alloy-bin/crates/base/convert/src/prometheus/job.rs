@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use alloy_config::format_duration;
+use alloy_go_compat::duration::format_duration;
 
 use super::global::{Global, INHERITED, Pace};
 use super::sharing::{self, Shards};
@@ -10,12 +10,11 @@ use crate::discovery::{self, Group};
 use crate::field::Kind::{Boolean, List, Map, Number, Text};
 use crate::field::{Field, renamed, same};
 use crate::http_client::CLIENT;
-use crate::internal::{Clustering, Format};
 use crate::output::{Block, Expression, Output};
 use crate::rules::{Rules, escape_replacement};
 use crate::section::Section;
 use crate::value::Value;
-use crate::vmagent;
+use crate::{Clustering, Format, vmagent};
 
 const SCRAPE: &[Field] = &[
     same("scheme", Text),

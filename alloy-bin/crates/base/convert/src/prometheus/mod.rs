@@ -14,11 +14,11 @@ mod sharing;
 
 use self::global::Global;
 use self::job::Jobs;
+use crate::Format;
 use crate::documents::Role;
 use crate::field::Kind::Needless;
 use crate::field::{Field, same};
 use crate::findings::Level;
-use crate::internal::Format;
 use crate::output::{Block, Output};
 use crate::section::Section;
 use crate::value::Value;

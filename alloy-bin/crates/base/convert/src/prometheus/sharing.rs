@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::internal::Clustering;
+use crate::Clustering;
 use crate::rules::{Rules, action, setting, sources};
 use crate::value::Value;
 

@@ -59,7 +59,7 @@ impl<'a> Files<'a> {
         {
             source.push(block_of("decompression", decompression, DECOMPRESSION));
         }
-        if job.name.context.options.clustering != crate::internal::Clustering::Off {
+        if job.name.context.options.clustering != crate::Clustering::Off {
             let message = "with clustering, only one member reads each path of this job";
             let hint = "remove the block `clustering` unless all members see these files on a shared volume";
             job.name.warn(message, hint);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use alloy_config::format_duration;
+use alloy_go_compat::duration::format_duration;
 use alloy_go_compat::quote::quote;
 
 use super::selector::{self, Matcher};

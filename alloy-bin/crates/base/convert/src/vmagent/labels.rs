@@ -1,7 +1,7 @@
 //! The labels that mean something to vmagent alone. A job that uses one is reported, because the result would differ.
 
 use super::conditions;
-use crate::internal::Format;
+use crate::Format;
 use crate::rules::{Rules, action, regex, setting, sources};
 use crate::value::Value;
 

@@ -1,8 +1,8 @@
 //! The rules of vmagent that Prometheus lacks. Each becomes one or more rules of Prometheus.
 
 use super::selector::{self, Matcher};
+use crate::Format;
 use crate::findings::Level;
-use crate::internal::Format;
 use crate::output::{Block, Expression};
 use crate::rules::{action, setting, sources};
 use crate::value::Value;

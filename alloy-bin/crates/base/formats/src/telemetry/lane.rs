@@ -16,7 +16,6 @@ pub fn shared_lane(key: u64) -> u64 {
 }
 
 /// Returns the shared lane for samples that are no scrapes. Two batches with the same timestamp can have different series.
-#[doc(hidden)]
 pub fn pushed_lane(key: u64) -> u64 {
     PUSHED_MARK | lane_key(key)
 }
@@ -27,13 +26,11 @@ pub fn is_shared_lane(lane: u64) -> bool {
 }
 
 /// Returns true for the results of [`pushed_lane`].
-#[doc(hidden)]
 pub fn is_pushed_lane(lane: u64) -> bool {
     lane & !KEY_BITS == PUSHED_MARK
 }
 
 /// Returns the lane for a part of a lane's data, such as that of one tenant. It keeps the mark.
-#[doc(hidden)]
 pub fn salted_lane(lane: u64, salt: u64) -> u64 {
     match is_shared_lane(lane) {
         true => lane ^ lane_key(salt),

@@ -40,7 +40,6 @@ pub use crate::{metrics, write_metrics};
 pub use definition::{LabelValues, Metric, MetricValue};
 pub use known_series::{ByGroup, KnownSamples, Place, ReadParts, ReadSeries, SeriesId};
 pub use labels::{LabelName, Labels, LabelsRef};
-#[doc(hidden)]
 pub use lane::{is_pushed_lane, pushed_lane, salted_lane};
 pub use lane::{is_shared_lane, lane_key, shared_lane};
 pub use lanes::Lanes;
@@ -51,11 +50,9 @@ pub use native_histogram::{
     CUSTOM_BUCKETS_SCHEMA, HistogramCounts, NativeHistogram, ResetHint, Span,
 };
 pub use otlp::{Dropped, OtlpBatch, Signal};
-#[doc(hidden)]
 pub use partition::Partition;
 pub use profiles::{Profile, ProfileBatch, ProfileContent};
 pub use request_headers::RequestHeaders;
-#[doc(hidden)]
 pub use samples::AHEAD_MS_MAX;
 pub use samples::{Exemplar, Extras, STALE_NAN, Sample, SampleBatch};
 pub use work::{Work, WorkDone, note_work, random, take_work};

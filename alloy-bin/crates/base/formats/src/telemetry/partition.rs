@@ -6,7 +6,6 @@ use super::known_series::{KnownSamples, SeriesId};
 use super::samples::SampleBatch;
 
 /// The parts of one group. A series that is in none of them is left out.
-#[doc(hidden)]
 #[derive(Clone)]
 pub struct Partition {
     parts: Arc<[Part]>,

@@ -13,7 +13,6 @@ pub const STALE_NAN: f64 = f64::from_bits(0x7ff0_0000_0000_0002);
 
 /// The largest distance of a sample's time into the future. Receivers refuse later samples, and some of them then refuse
 /// everything that follows. Prometheus has the same limit.
-#[doc(hidden)]
 pub const AHEAD_MS_MAX: i64 = 10 * 60 * 1000;
 
 /// Samples and their label sets in one buffer. The samples of a batch are delivered together and in
@@ -444,7 +443,6 @@ impl SampleBatch {
     }
 
     /// Returns false if no sample is later than this time. This reads no labels.
-    #[doc(hidden)]
     pub fn may_have_sample_after(&self, time_ms: i64) -> bool {
         let SeriesState::Groups(groups, _) = &self.series else {
             return self
@@ -457,7 +455,6 @@ impl SampleBatch {
     }
 
     /// Returns the exemplars and native histograms of all samples. This reads no labels.
-    #[doc(hidden)]
     pub fn extras(&self) -> impl Iterator<Item = &Extras> {
         let groups = match &self.series {
             SeriesState::Groups(groups, _) => groups.as_slice(),

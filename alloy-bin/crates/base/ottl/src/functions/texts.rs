@@ -2,7 +2,8 @@
 
 use std::borrow::Cow;
 
-use alloy_go_compat::internal::{Network, parse_int, parse_ip};
+use alloy_go_compat::network::{Network, parse_ip};
+use alloy_go_compat::number::parse_int;
 
 use crate::access::expected;
 use crate::call::{Call, Function, Parameter, Wants, function, may, need};

@@ -8,7 +8,7 @@ use crate::problem::Fault;
 use crate::value::Value;
 use alloy_formats::proto::otlp::span;
 use alloy_formats::unhex;
-use alloy_go_compat::internal::parse_float;
+use alloy_go_compat::number::parse_float;
 
 type Result<'b> = std::result::Result<Value<'b>, Fault>;
 

@@ -2,7 +2,7 @@
 
 use super::{Function, MANY, Outcome, check_length, integer, plain, text};
 use crate::Value;
-use alloy_go_compat::internal::{parse_float, parse_int};
+use alloy_go_compat::number::{parse_float, parse_int};
 
 pub(super) static FUNCTIONS: &[Function] = &[
     plain("add", 0, MANY, |all| {

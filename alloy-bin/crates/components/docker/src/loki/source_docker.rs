@@ -22,7 +22,7 @@ use alloy_formats::telemetry::{LogBatch, Page};
 use alloy_http::HttpClientOptions;
 use alloy_ownership::Sharing;
 use alloy_relabel::Rules;
-use alloy_system::internal::with_asked_pause;
+use alloy_system::with_asked_pause;
 use alloy_tailing::alloy_times;
 
 mod containers;
@@ -179,10 +179,7 @@ impl Driver {
         let (sender, mut existing) = mpsc::channel(1);
         // The task ends when the set is dropped.
         let mut listing = JoinSet::new();
-        listing.spawn(alloy_component::essential(list(
-            self.engine.clone(),
-            sender,
-        )));
+        listing.spawn(alloy_system::essential(list(self.engine.clone(), sender)));
         loop {
             tokio::select! {
                 () = stop.cancelled() => break,

@@ -7,8 +7,9 @@ use super::map_files::Location;
 use super::rate_limit::Rate;
 use alloy_component::{LogsReceiver, OtelConsumer};
 use alloy_config::{
-    Body, ByteSize, ConversionError, Decode, FromValue, Secret, Value, always, ignore_with_warning,
+    Body, ConversionError, Decode, FromValue, Secret, Value, always, ignore_with_warning,
 };
+use alloy_go_compat::size::ByteSize;
 use alloy_server::{Cors, Limits, Listen};
 
 /// The headers that the SDK sends, or that Alloy allows.

@@ -8,11 +8,10 @@ use alloy_component::Target;
 use alloy_config::{Body, positive};
 use alloy_fleets::{Client, Kind, Source};
 use alloy_http::HttpClientOptions;
-use alloy_kube_client::internal::targets_of_pod_list;
+use alloy_kube_client::targets_of_pod_list;
 use alloy_scraping::discovery::Looked;
 
 /// The kind of the component.
-#[doc(hidden)]
 #[derive(Default)]
 pub struct Kubelet;
 

@@ -10,12 +10,12 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::rounds::{PAUSE_MAX, next_round, pause};
-use alloy_component::internal::{TargetList, long_work};
-use alloy_component::{Component, Context, ExportType, Exports, Health, export};
+use alloy_component::{
+    Component, Context, ExportType, Exports, Health, TargetList, export, long_work,
+};
 use alloy_config::Value;
 use alloy_formats::telemetry::{Page, write_metrics};
-use alloy_kube_client::internal::TargetGroups;
-use alloy_kube_client::{Api, Sources, Tally, Wanted};
+use alloy_kube_client::{Api, Sources, Tally, TargetGroups, Wanted};
 
 /// Changes are collected for a tenth of the pause, and then processed together.
 const COLLECT_DIVISOR: u32 = 10;

@@ -1,5 +1,4 @@
 //! The components of the namespace `discovery`.
 
-#[doc(hidden)]
 pub mod kubelet;
 pub mod kubernetes;

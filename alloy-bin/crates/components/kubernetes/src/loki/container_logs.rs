@@ -16,14 +16,12 @@ use self::position::Position;
 use self::silence::Silence;
 use self::targets::{Container, Containers};
 use super::reach::reach;
-use alloy_component::internal::{TargetList, long_work};
 use alloy_component::readers::{Event, Names, ReaderMetrics, Readers};
-use alloy_component::{Context, Fanout, LogsReceiver};
+use alloy_component::{Context, Fanout, LogsReceiver, TargetList, long_work};
 use alloy_config::{Body, Decode};
 use alloy_formats::telemetry::{Labels, LogBatch, Page};
 use alloy_kube_client::{Access, Api};
-use alloy_ownership::internal::KeyChanges;
-use alloy_ownership::{Inherited, LogShard, OwnPositions, Shard, Sharing, Turn};
+use alloy_ownership::{Inherited, KeyChanges, LogShard, OwnPositions, Shard, Sharing, Turn};
 use alloy_system::finished;
 use alloy_tailing::alloy_times;
 

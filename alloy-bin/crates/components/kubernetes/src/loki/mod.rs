@@ -3,7 +3,6 @@
 
 mod container_logs;
 mod reach;
-#[doc(hidden)]
 pub mod rules_kubernetes;
 pub mod source_kubernetes;
 pub mod source_kubernetes_events;

@@ -3,11 +3,9 @@
 use crate::rules::{Product, Ruler, Rules};
 
 /// The component.
-#[doc(hidden)]
 pub type RulesKubernetes = Rules<Loki>;
 
 /// The ruler of Loki.
-#[doc(hidden)]
 pub struct Loki;
 
 impl Ruler for Loki {

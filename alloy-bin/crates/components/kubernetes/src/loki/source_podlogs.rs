@@ -13,13 +13,14 @@ use tokio_util::sync::CancellationToken;
 use self::podlogs::{PodLogs, Resource, offer};
 use super::container_logs::{self, ContainerLogs};
 use crate::prometheus::operator::LabelSelector;
-use alloy_component::internal::{TargetList, long_work};
-use alloy_component::{Component, Context, ExportType, Health, LogsReceiver};
+use alloy_component::{
+    Component, Context, ExportType, Health, LogsReceiver, TargetList, long_work,
+};
 use alloy_config::{Body, Decode};
 use alloy_formats::telemetry::{Page, write_metrics};
-use alloy_kube_client::internal::TargetGroups;
 use alloy_kube_client::{
-    Access, Api, Attach, Namespace, Namespaces, Role, Selection, Selector, Sources, Store, Wanted,
+    Access, Api, Attach, Namespace, Namespaces, Role, Selection, Selector, Sources, Store,
+    TargetGroups, Wanted,
 };
 use alloy_ownership::Sharing;
 

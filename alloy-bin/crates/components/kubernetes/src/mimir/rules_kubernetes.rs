@@ -3,11 +3,9 @@
 use crate::rules::{Product, Ruler, Rules};
 
 /// The component.
-#[doc(hidden)]
 pub type RulesKubernetes = Rules<Mimir>;
 
 /// The ruler of Mimir.
-#[doc(hidden)]
 pub struct Mimir;
 
 impl Ruler for Mimir {

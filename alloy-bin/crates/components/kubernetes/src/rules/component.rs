@@ -18,13 +18,12 @@ use alloy_config::{Body, Decode};
 use alloy_formats::telemetry::{Histogram, Page, write_metrics};
 use alloy_kube_client::{Api, Backoff};
 use alloy_ownership::{Keeper, Shard, Sharing, Turn};
-use alloy_system::internal::{BoxFuture, with_asked_pause};
+use alloy_system::{BoxFuture, with_asked_pause};
 
 /// The time during which changes are collected for one round.
 const COLLECT: Duration = Duration::from_secs(1);
 
 /// A kind of ruler. Each kind has its own component.
-#[doc(hidden)]
 pub trait Ruler: Send + Sync + 'static {
     /// The name of the component.
     const NAME: &'static str;
@@ -33,7 +32,6 @@ pub trait Ruler: Send + Sync + 'static {
 }
 
 /// The arguments of a component.
-#[doc(hidden)]
 pub struct Arguments<R>(Arc<Settings>, PhantomData<R>);
 
 impl<R: Ruler> Decode for Arguments<R> {
@@ -43,7 +41,6 @@ impl<R: Ruler> Decode for Arguments<R> {
 }
 
 /// The component for a kind of ruler.
-#[doc(hidden)]
 pub struct Rules<R>(Worker, PhantomData<R>);
 
 #[async_trait]

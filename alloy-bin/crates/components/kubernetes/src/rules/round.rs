@@ -12,7 +12,7 @@ use super::groups::{comparable, groups_of, yaml};
 use super::listing::{self, Stored};
 use super::resources::{Versions, selected};
 use super::settings::Settings;
-use alloy_component::internal::long_work;
+use alloy_component::long_work;
 use alloy_fleets::Reply;
 use alloy_formats::telemetry::Histogram;
 use alloy_http::escape;

@@ -16,7 +16,6 @@ use alloy_kube_client::Access;
 const UID: &str = "xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx";
 
 /// The product whose ruler gets the rules.
-#[doc(hidden)]
 #[derive(Clone, Copy, PartialEq)]
 pub enum Product {
     /// Queries are in PromQL.

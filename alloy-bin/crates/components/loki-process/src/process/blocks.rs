@@ -6,9 +6,11 @@ use std::time::Duration;
 use crate::stages::{
     Cri, CutPlace, CutRule, Drop, GeoIp, GeoKind, Json, LabelSource, Limit, Logfmt, Luhn, Mapping,
     Match, Multiline, OnDuplicate, OnFailure, Pack, Pattern, Regex, Replace, Sampling, Selector,
-    Stage, Template, Tenant, TimeFormat, Timestamp, label_name,
+    Stage, Template, Tenant, Timestamp, label_name,
 };
-use alloy_config::{Body, ByteSize, ConversionError, FromValue, Value};
+use alloy_config::{Body, ConversionError, FromValue, Value};
+use alloy_go_compat::size::ByteSize;
+use alloy_go_compat::time::TimeFormat;
 
 mod metrics;
 

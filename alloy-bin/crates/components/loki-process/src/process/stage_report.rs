@@ -3,8 +3,7 @@
 use std::sync::{Mutex, PoisonError};
 
 use crate::stages::searches::{Search, SearchKind};
-use alloy_system::internal::Attempts;
-use alloy_system::{Account, Condition, Fault, report};
+use alloy_system::{Account, Attempts, Condition, Fault, report};
 
 /// The number of lines after which a stage that has found nothing is listed.
 const LINES_MIN: u64 = 20;

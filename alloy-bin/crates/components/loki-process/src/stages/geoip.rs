@@ -8,7 +8,7 @@ use serde_json::Value as Document;
 
 use super::Json;
 use super::line::{Line, Value};
-use alloy_go_compat::internal::parse_ip;
+use alloy_go_compat::network::parse_ip;
 
 /// A database in memory.
 pub type GeoDatabase = maxminddb::Reader<Vec<u8>>;

@@ -13,7 +13,7 @@ use super::carried::{Earlier, Updates};
 use super::cri::{self, Cri};
 use super::line::{Line, text};
 use super::searches::Tally;
-use alloy_component::log_source::internal::Question;
+use alloy_component::log_source::Question;
 use alloy_go_compat::regex::go_regex;
 
 /// The arguments of `stage.multiline`.

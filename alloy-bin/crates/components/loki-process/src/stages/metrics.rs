@@ -12,7 +12,7 @@ use super::line::{FieldValue, Line, Value};
 use super::searches::Tally;
 use alloy_formats::telemetry::{Labels, Page};
 use alloy_go_compat::duration::parse_signed_duration;
-use alloy_go_compat::internal::parse_float;
+use alloy_go_compat::number::parse_float;
 
 /// One `metric` block.
 #[derive(Debug, Clone, PartialEq)]

@@ -69,7 +69,6 @@ mod timestamp;
 pub(crate) mod trace;
 mod truncate;
 
-pub use alloy_go_compat::time::TimeFormat;
 pub use cri::Cri;
 pub use drop::Drop;
 pub use geoip::{GeoDatabase, GeoIp, GeoKind};

@@ -16,10 +16,11 @@ use super::trace::Seen;
 use super::{
     Cri, CutRule, Drop, GeoIp, Json, LabelSource, Limit, Logfmt, Luhn, Mapping, Measured, Metric,
     Multiline, OnDuplicate, OnFailure, Pack, Pattern, Regex, Replace, Sampling, Selector, Series,
-    Template, TimeFormat, Timestamp,
+    Template, Timestamp,
 };
-use alloy_component::log_source::internal::Question;
+use alloy_component::log_source::Question;
 use alloy_formats::telemetry::LogBatch;
+use alloy_go_compat::time::TimeFormat;
 
 /// A configured stage.
 pub enum Stage {
@@ -169,7 +170,7 @@ pub struct Outcome {
     /// The templates that had no result.
     pub failed: Misread,
     /// The results of the pipeline's searches.
-    pub(crate) found: Vec<alloy_system::internal::Attempts>,
+    pub(crate) found: Vec<alloy_system::Attempts>,
     /// The changes to the metrics of `stage.metrics`, for [`Pipeline::series`].
     pub measured: Measured,
     /// The number of texts that `truncate` has cut, by kind.

@@ -21,10 +21,10 @@ use super::{
     Cri, Limit, Match, Measured, OnDuplicate, OnFailure, Outcome, Pipeline, Stage, cri, docker,
     split_json, truncate,
 };
-use alloy_component::log_source::internal::Question;
+use alloy_component::log_source::Question;
 use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream};
 use alloy_go_compat::time::TimeFormat;
-use alloy_system::internal::Attempts;
+use alloy_system::Attempts;
 
 /// The state that a step keeps while a batch is processed.
 enum Memory<'p> {

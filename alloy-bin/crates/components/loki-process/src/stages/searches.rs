@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use super::pipeline::{DOCKER_STAGES, Step};
 use super::{Stage, Tenant};
-use alloy_system::internal::Attempts;
+use alloy_system::Attempts;
 
 /// One thing that a stage looks for.
 pub(crate) struct Search {

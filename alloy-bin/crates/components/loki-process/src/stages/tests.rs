@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::*;
 use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream};
+use alloy_go_compat::time::TimeFormat;
 
 fn batch(lines: &[&str]) -> LogBatch {
     let entry = |(line, at): (&&str, i64)| LogEntry::new(at, line.to_string());

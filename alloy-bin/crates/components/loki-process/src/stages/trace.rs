@@ -9,7 +9,6 @@ use super::{Outcome, Pipeline};
 use alloy_formats::telemetry::{Labels, LogEntry};
 
 /// The way of one line through the stages.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct LineTrace {
     /// The line as it was received.
@@ -22,7 +21,6 @@ pub struct LineTrace {
 }
 
 /// The effect of a stage on a line.
-#[doc(hidden)]
 #[derive(Debug)]
 pub enum Effect {
     /// The line continues in this state.
@@ -38,7 +36,6 @@ pub enum Effect {
 }
 
 /// A line between two stages.
-#[doc(hidden)]
 #[derive(Debug, Clone)]
 pub struct LineState {
     /// The labels.

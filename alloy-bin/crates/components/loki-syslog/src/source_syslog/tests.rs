@@ -14,7 +14,7 @@ use alloy_config::syntax::{Sources, ast::Statement, parse};
 use alloy_config::{Body, Decode, Scope, decode_block};
 use alloy_formats::telemetry::LogBatch;
 use alloy_relabel::Rules;
-use alloy_server::internal::ports_tried;
+use alloy_server::ports_tried;
 
 fn decode<T: Decode>(text: &str) -> Result<T, String> {
     let mut sources = Sources::default();

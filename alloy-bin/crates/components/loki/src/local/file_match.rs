@@ -8,8 +8,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use alloy_component::files::Glob;
-use alloy_component::internal::{FolderHints, Matches, Scope, file_value};
+use alloy_component::files::{FolderHints, Glob, Matches, Scope, file_value};
 use alloy_component::{Component, Context, ExportType, Exports, SharedTarget, export};
 use alloy_config::{Body, Decode, Value};
 
@@ -92,7 +91,7 @@ impl Component for FileMatch {
             let now = arguments.borrow_and_update().clone();
             let (period, matches) = (now.sync_period, Arc::clone(&self.matches));
             let find = move || search(&matches, &now, scope);
-            let Ok(found) = alloy_component::spawn_blocking(find).await else {
+            let Ok(found) = alloy_system::spawn_blocking(find).await else {
                 return;
             };
             if let Some(targets) = found {

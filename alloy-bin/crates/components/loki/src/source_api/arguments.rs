@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use super::shape::Shape;
 use alloy_component::LogsReceiver;
-use alloy_config::{Body, ByteSize, Decode};
+use alloy_config::{Body, Decode};
+use alloy_go_compat::size::ByteSize;
 use alloy_relabel::Rules;
 use alloy_server::{HttpBlock, Listen, PortBlock};
 

@@ -12,11 +12,11 @@ use axum::routing::get;
 use super::arguments::Arguments;
 use super::body::Form;
 use super::shape::{Shape, Shaped};
-use alloy_component::{Fanout, Reason, discard};
+use alloy_component::Fanout;
 use alloy_formats::PushedStream;
 use alloy_formats::telemetry::{LogBatch, metrics};
 use alloy_server::{Intake, Push, PushApi, PushConfig, Refusal, RequestLimits, push_route};
-use alloy_system::UniqueTimes;
+use alloy_system::{Reason, UniqueTimes, discard};
 
 /// The maximum length of a tenant's name, as in Loki.
 const TENANT_BYTES_MAX: usize = 150;

@@ -2,7 +2,7 @@
 
 use super::*;
 use alloy_otlp_core::otlp_from_json;
-use alloy_ottl::{Conditions, Statements, filter, transform};
+use alloy_ottl::{Conditions, Context, Statements, filter, transform};
 
 struct Transform(Vec<Statements>);
 
@@ -128,11 +128,7 @@ async fn an_error_costs_what_the_error_mode_says() {
             (passed, dropped),
             "{mode:?}"
         );
-        assert_eq!(stage.complaints.errors.load(Ordering::Relaxed), 1);
-        assert_eq!(
-            stage.complaints.by_statement.lock().unwrap().len(),
-            usize::from(mode != ErrorMode::Silent)
-        );
+        assert_eq!(errors(&stage), 1.0);
         if dropped > 0 {
             assert_eq!(
                 batch.dropped.so_far().1,
@@ -143,7 +139,7 @@ async fn an_error_costs_what_the_error_mode_says() {
 }
 
 #[tokio::test]
-async fn a_statement_that_fails_often_has_one_line() {
+async fn each_item_on_which_a_statement_fails_is_counted() {
     let statements = ["set(severity_text, 5)".to_owned()];
     let group = Statements::compile(
         Signal::Logs,
@@ -156,10 +152,11 @@ async fn a_statement_that_fails_often_has_one_line() {
     for _ in 0..10 {
         assert!(stage.consume(&logs()).await.is_ok());
     }
-    let complaints = stage.complaints.by_statement.lock().unwrap();
-    assert_eq!(
-        (complaints.len(), complaints["set(severity_text, 5)"].silent),
-        (1, 29)
-    );
-    assert_eq!(stage.complaints.errors.load(Ordering::Relaxed), 30);
+    assert_eq!(errors(&stage), 30.0);
+}
+
+fn errors<W>(stage: &Stage<W>) -> f64 {
+    let mut page = Page::default();
+    stage.complaints.collect(&mut page);
+    page.series("alloy_otelcol_ottl_errors_total")[0].1
 }

@@ -223,7 +223,7 @@ fn requests_beyond_the_limit_are_counted() {
 fn requests_count_in_the_overflow_series_when_the_memory_is_used_up() {
     let mut graph = graph("");
     graph.room =
-        crate::spanmetrics::Room::within(alloy_system::internal::StatePool::new(30_000).share());
+        crate::spanmetrics::Room::within(alloy_system::memory::StatePool::new(30_000).share());
     for client in 0..20 {
         graph.add(&span(&client.to_string(), CALL));
         graph.add(&span("server", ANSWER));

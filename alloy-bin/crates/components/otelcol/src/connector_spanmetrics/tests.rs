@@ -259,7 +259,7 @@ fn series_have_their_writer_unless_it_is_left_out() {
 
 #[test]
 fn spans_count_in_the_overflow_series_when_the_memory_is_used_up() {
-    let pool = alloy_system::internal::StatePool::new(100_000);
+    let pool = alloy_system::memory::StatePool::new(100_000);
     let mut totals = totals("histogram {; explicit { }; }");
     totals.room = crate::spanmetrics::Room::within(pool.share());
     totals.sent(8);
@@ -270,7 +270,7 @@ fn spans_count_in_the_overflow_series_when_the_memory_is_used_up() {
         Signal::Traces,
         &SPANS.replace(r#""spans":["#, &format!(r#""spans":[{}"#, spans.concat())),
     );
-    let account = alloy_component::Account::new("a".into(), Flow::Converts);
+    let account = alloy_system::Account::new("a".into(), Flow::Converts);
     for time_ns in [9, 10] {
         account.enter(|| totals.add(&many, time_ns));
         totals.sent(time_ns);

@@ -4,8 +4,8 @@
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
-use alloy_component::Fault;
 use alloy_formats::telemetry::SampleBatch;
+use alloy_system::Fault;
 
 pub(super) const COLLISION: Fault = Fault::error(
     "Several resources write the same series",

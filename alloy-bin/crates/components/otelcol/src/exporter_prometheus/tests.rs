@@ -252,7 +252,7 @@ async fn a_delta_from_the_future_does_not_block_its_stream() {
 async fn streams_of_deltas_follow_the_memory_that_others_leave() {
     let (bridge, pool) = (
         bridge_to(Vec::new()),
-        alloy_system::internal::StatePool::new(16_000),
+        alloy_system::memory::StatePool::new(16_000),
     );
     let mut other = pool.share();
     other.set(10_000);

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alloy_component::{SharedTarget, Target};
-use alloy_config::{Body, ByteSize, Decode, Value, ignore_with_warning};
+use alloy_config::{Body, Decode, Value, ignore_with_warning};
+use alloy_go_compat::size::ByteSize;
 use alloy_tailing::followed_files::{
     self, Decompression, FileMatch, FileWatch, OnPositionsFileError,
 };
@@ -16,7 +17,8 @@ use super::lines::{FileAttributes, Reader, Settings};
 use super::operators::Operator;
 use super::pipeline::Pipeline;
 use crate::multiline::Multiline;
-use crate::otlp::{DebugMetrics, Storage};
+use crate::otlp::Storage;
+use alloy_collector::DebugMetrics;
 
 /// The arguments of the block: the lines, and what becomes of them.
 pub struct Arguments {

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use alloy_config::{Body, ByteSize, ConversionError, Decode, FromValue, Value, decode_foreign};
+use alloy_config::{Body, ConversionError, Decode, FromValue, Value, decode_foreign};
 use alloy_go_compat::regex::go_regex;
+use alloy_go_compat::size::ByteSize;
 use alloy_go_compat::time::TimeFormat;
 
 use super::container::{Container, Format as ContainerFormat};

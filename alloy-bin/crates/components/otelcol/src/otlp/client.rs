@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use http::{HeaderMap, Uri};
 
-use super::{DebugMetrics, Handler, Storage, TenantHeader, sensitive};
+use super::{Handler, Storage, TenantHeader, sensitive};
+use alloy_collector::DebugMetrics;
 use alloy_config::{Body, ConversionError, Decode, FromValue, Secret, ShownUrl, Value, check_url};
 use alloy_delivery::{Policy, RetryLimit, WalSettings, WhenFull};
 use alloy_formats::telemetry::Signal;

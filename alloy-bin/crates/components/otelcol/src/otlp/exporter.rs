@@ -16,18 +16,18 @@ use super::{ClientBlock, Common};
 use crate::screening::Screening;
 use crate::tenants::TenantHeaders;
 use alloy_component::{
-    ConsumeError, Consumer, Context, ExportType, Health, Reason, Removal, discard_otlp, export,
+    ConsumeError, Consumer, Context, ExportType, Health, Removal, discard_otlp, export,
 };
 use alloy_delivery::{
     self, Backends, Batching, Dialect, Endpoint, Form, Group, OnTooManyRequests, Options, Outbox,
     Piece, Retry, Sink,
 };
 use alloy_formats::telemetry::{OtlpBatch, Page, Signal, write_metrics};
-use alloy_otlp_core::internal::join_equal_resources;
 use alloy_otlp_core::{
-    Packing, first_resource, join_packed, otlp_part, packed_as_json, packed_plain_bytes,
-    split_packed,
+    Packing, first_resource, join_equal_resources, join_packed, otlp_part, packed_as_json,
+    packed_plain_bytes, split_packed,
 };
+use alloy_system::Reason;
 
 const OVERSIZED: Reason = Reason::lost(
     "larger_than_segment",
@@ -163,21 +163,17 @@ impl Exporter {
             if client.tenant().is_some() {
                 policy = policy.with_tenants();
             }
-            Ok((
-                Outbox::open_with(
-                    Options {
-                        directory,
-                        endpoint,
-                        retry,
-                        batching,
-                        log,
-                        tenant_patience: Options::TENANT_PATIENCE,
-                        clearance: None,
-                    },
-                    policy,
-                )?,
-                signal,
-            ))
+            let options = Options {
+                directory,
+                endpoint,
+                retry,
+                policy,
+                batching,
+                log,
+                tenant_patience: Options::TENANT_PATIENCE,
+                clearance: None,
+            };
+            Ok((Outbox::open(options)?, signal))
         };
         let all = Signal::ALL
             .into_iter()

@@ -9,12 +9,11 @@ use bytes::Bytes;
 use hyper::body::Incoming;
 use tokio_util::sync::CancellationToken;
 
-use super::Output;
+use alloy_collector::Output;
 use alloy_component::{Attempt, ConsumeError};
 use alloy_formats::Compression;
 use alloy_formats::telemetry::{Collect, OtlpBatch, Page, Signal, metrics, write_metrics};
-use alloy_otlp_core::internal::{Expansion, fitting_otlp_parts};
-use alloy_otlp_core::{check_received_otlp, otlp_from_json};
+use alloy_otlp_core::{Expansion, check_received_otlp, fitting_otlp_parts, otlp_from_json};
 use alloy_server::{BodyError, count_refusal, read_body, request_reservation, unpack_body};
 use alloy_system::memory::{Budget, Reservation, Shortage};
 use hyper::StatusCode;

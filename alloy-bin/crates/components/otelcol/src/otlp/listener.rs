@@ -20,11 +20,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::reply::Reply;
 use super::settings::Keepalive;
-use alloy_component::{Account, Fault, report};
 use alloy_formats::telemetry::RequestHeaders;
-use alloy_server::internal::refuse_tls;
 use alloy_server::sockets::bind_tcp;
-use alloy_server::{Limits, Listener, Tls, TlsBlock, UNREAD, count_refusal, gives_up, handshake};
+use alloy_server::{
+    Limits, Listener, Tls, TlsBlock, UNREAD, count_refusal, gives_up, handshake, refuse_tls,
+};
+use alloy_system::{Account, Fault, report};
 use hyper::StatusCode;
 
 /// Largest number of open connections of a port. Each uses about 20 KiB and a file descriptor.

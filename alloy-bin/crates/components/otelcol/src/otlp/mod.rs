@@ -40,13 +40,12 @@ mod settings;
 mod storage;
 mod zipkin;
 
-pub use alloy_processors::{DebugMetrics, Output};
 pub(crate) use auth::TenantHeader;
 pub use auth::{Handler, sensitive};
 pub(crate) use client::grpc_urls;
 pub use client::{ClientBlock, ClientTls, Common};
 pub use exporter::{Balance, Destination, Exporter};
-pub use ingest::{Ingest, IngestMetrics, IngestMetrics as Figures};
+pub use ingest::{Ingest, IngestMetrics};
 pub use listener::Port;
 pub use packets::Packets;
 pub(crate) use receiver::{Protocols, Receiver, ReceiverArguments};

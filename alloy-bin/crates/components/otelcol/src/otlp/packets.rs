@@ -12,13 +12,14 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::ingest::Ingest;
-use alloy_component::{Attempt, Reason, discard};
+use alloy_component::Attempt;
 use alloy_formats::telemetry::{OtlpBatch, Page, write_metrics};
 use alloy_otlp::{ThriftProtocol, jaeger_packet_to_otlp};
 use alloy_otlp_core::{expanded_otlp_bytes, join_otlp};
 use alloy_server::datagrams;
 use alloy_server::sockets::bind_udp;
 use alloy_system::memory::Reservation;
+use alloy_system::{Reason, discard};
 
 const NO_MEMORY: Reason = Reason::lost(
     "no_memory",

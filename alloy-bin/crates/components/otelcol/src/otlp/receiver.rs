@@ -5,7 +5,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
-use super::{GrpcSettings, HttpSettings, Ingest, Output, Packets, Port};
+use super::{GrpcSettings, HttpSettings, Ingest, Packets, Port};
+use alloy_collector::Output;
 use alloy_component::{Component, Context, ExportType};
 use alloy_config::Decode;
 use alloy_formats::telemetry::Page;

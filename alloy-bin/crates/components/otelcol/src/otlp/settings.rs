@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Handler;
-use alloy_config::{Body, ByteSize, Decode};
+use alloy_config::{Body, Decode};
 use alloy_formats::Compression;
 use alloy_formats::telemetry::Signal;
 use alloy_go_compat::address::is_listen_address;
+use alloy_go_compat::size::ByteSize;
 use alloy_server::{Cors, TlsBlock};
 
 /// The format in which clients send data over gRPC.

@@ -17,6 +17,7 @@ use hyper_util::rt::TokioExecutor;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::*;
+use alloy_collector::Output;
 use alloy_component::{ConsumeError, Consumer, OtelConsumer};
 use alloy_config::syntax::{Sources, ast::Statement, parse};
 use alloy_config::{Scope, decode_block};

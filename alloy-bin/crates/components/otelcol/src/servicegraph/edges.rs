@@ -3,7 +3,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::time::{Duration, Instant};
 
-use alloy_system::internal::StateShare;
+use alloy_system::memory::StateShare;
 
 /// The memory of a request without its texts: its places in the table and in the queue, each half empty, and its key twice.
 const EDGE_BYTES: usize = 768;
@@ -197,7 +197,7 @@ mod tests {
     #[test]
     fn requests_wait_only_as_far_as_there_is_memory_and_give_it_back() {
         let (pool, now) = (
-            alloy_system::internal::StatePool::new(1 << 20),
+            alloy_system::memory::StatePool::new(1 << 20),
             Instant::now(),
         );
         let mut edges = Edges {

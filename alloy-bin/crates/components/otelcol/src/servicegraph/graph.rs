@@ -8,7 +8,6 @@ use crate::spanmetrics::{
     ArrivalTime, Histogram, LONG_KEYS_BYTES_MAX, Owned, Room, Series, SeriesSize, Start, Table,
     excess,
 };
-use alloy_component::{Reason, discard};
 use alloy_formats::proto::otlp::span_kind::{CLIENT, CONSUMER, PRODUCER, SERVER};
 use alloy_formats::proto::otlp::status_code::ERROR;
 use alloy_formats::telemetry::{OtlpBatch, metrics};
@@ -16,6 +15,7 @@ use alloy_otlp_core::{
     AnyValue, Attributes, MetricKind, NewMetric, NewResource, NewScope, OtlpItem, Scalar,
     for_each_otlp_item, new_otlp_metrics,
 };
+use alloy_system::{Reason, discard};
 
 const STORE_FULL: Reason = Reason::lost(
     "store_full",

@@ -1,8 +1,8 @@
 //! The memory for the series of a connector, which follows the memory limit.
 
 use super::{Buckets, Table};
-use alloy_component::{Fault, report};
-use alloy_system::internal::StateShare;
+use alloy_system::memory::StateShare;
+use alloy_system::{Fault, report};
 
 const NO_MEMORY: Fault = Fault::warning(
     "Series counted together",

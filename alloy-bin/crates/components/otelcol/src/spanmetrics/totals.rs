@@ -11,8 +11,8 @@ use super::series::{
     ArrivalTime, Example, INSTANCE, Key, LONG_KEYS_BYTES_MAX, OVERFLOW, Owned, Start, Table,
     excess, overflow,
 };
-use crate::matching::span_kind_name;
-use crate::sampling::TraceState;
+use alloy_collector::sampling::TraceState;
+use alloy_collector::span_kind_name;
 use alloy_formats::telemetry::{OtlpBatch, random};
 use alloy_otlp_core::{
     AnyValue, Attributes, MetricKind, NewMetric, NewResource, NewScope, OtlpItem,

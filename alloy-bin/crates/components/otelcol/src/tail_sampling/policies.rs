@@ -2,7 +2,7 @@
 
 use regex::Regex;
 
-use crate::ottl::{Mode, report};
+use alloy_collector::ottl::{Mode, report};
 use alloy_config::{Body, Decode};
 use alloy_formats::telemetry::Signal;
 use alloy_go_compat::regex::go_regex;

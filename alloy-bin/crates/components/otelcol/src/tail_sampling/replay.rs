@@ -7,11 +7,10 @@ use std::collections::VecDeque;
 use std::time::Instant;
 
 use super::records;
-use alloy_component::{Reason, discard};
 use alloy_delivery::{Piece, StoredRecord};
 use alloy_ottl::Report;
-use alloy_traces::internal::LaterMarks;
-use alloy_traces::{Record, TailSampler};
+use alloy_system::{Reason, discard};
+use alloy_traces::{LaterMarks, Record, TailSampler};
 
 const UNREAD: Reason = Reason::lost(
     "not_read_again",

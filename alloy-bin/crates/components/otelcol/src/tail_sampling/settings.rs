@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::policies;
-use alloy_config::{Body, ByteSize, Decode};
+use alloy_config::{Body, Decode};
+use alloy_go_compat::size::ByteSize;
 use alloy_ownership::Sharing;
 use alloy_traces::{Limits, Policy};
 

@@ -15,19 +15,20 @@ use super::metrics::collect;
 use super::replay::Replay;
 use super::settings::BYTES_MAX_DEFAULT;
 use super::{Settings, records};
-use crate::otlp::Output;
-use crate::ottl::Complaints;
-use alloy_component::{Attempt, ConsumeError, Consumer, Context, Health, Reason, Removal, discard};
+use alloy_collector::Output;
+use alloy_collector::ottl::Complaints;
+use alloy_component::{Attempt, ConsumeError, Consumer, Context, Health, Removal};
 use alloy_delivery::{Journal, Staged};
 use alloy_formats::telemetry::{OtlpBatch, Page, Signal};
 use alloy_ottl::{ErrorMode, Fault, Report};
 use alloy_ownership::{Ownership, Sharing};
-use alloy_system::internal::StateShare;
+use alloy_system::memory::StateShare;
+use alloy_system::{Reason, discard};
 use alloy_traces::{
     Kept, Moving, Owner, Record, Shared, TailSampler, TraceId, WasOwner, read_moved,
 };
 
-const DECIDED_EARLY: alloy_component::Fault = alloy_component::Fault::warning(
+const DECIDED_EARLY: alloy_system::Fault = alloy_system::Fault::warning(
     "Traces decided early",
     "traces were decided before their time, because there was no room for more",
     "Raise the limit that was reached, or lower `decision_wait`.",
@@ -107,10 +108,7 @@ impl State {
         for (index, limit) in ["num_traces", bytes_limit].into_iter().enumerate() {
             let traces = early[index] - before[index];
             if traces > 0 {
-                alloy_component::report(
-                    &DECIDED_EARLY,
-                    format_args!("{traces} because of {limit}"),
-                );
+                alloy_system::report(&DECIDED_EARLY, format_args!("{traces} because of {limit}"));
             }
         }
     }

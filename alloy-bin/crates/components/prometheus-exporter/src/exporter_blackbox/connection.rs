@@ -63,7 +63,7 @@ pub(super) async fn tls<S: Stream>(
     let stream = TlsConnector::from(Arc::new(config))
         .connect(name, stream)
         .await
-        .map_err(|error| alloy_http::internal::explain_tls_failure(error.into()))
+        .map_err(|error| alloy_http::explain_tls_failure(error.into()))
         .context("TLS")?;
     certificates::show(stream.get_ref().1, &authorities, parts.verifies(), metrics)?;
     Ok(stream)

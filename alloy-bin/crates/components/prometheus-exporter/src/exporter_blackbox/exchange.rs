@@ -196,9 +196,7 @@ async fn exchange(
         let (mut sender, connection) = builder.timer(TokioTimer::new()).handshake(io).await?;
         // The reader of the answer gets the connection's errors.
         let connection =
-            AbortOnDropHandle::new(alloy_component::spawn(
-                async move { drop(connection.await) },
-            ));
+            AbortOnDropHandle::new(alloy_system::spawn(async move { drop(connection.await) }));
         return Ok((
             sender.send_request(request).await.context("no answer")?,
             connection,
@@ -210,9 +208,7 @@ async fn exchange(
         .handshake(io)
         .await?;
     let connection =
-        AbortOnDropHandle::new(alloy_component::spawn(
-            async move { drop(connection.await) },
-        ));
+        AbortOnDropHandle::new(alloy_system::spawn(async move { drop(connection.await) }));
     Ok((
         sender.send_request(request).await.context("no answer")?,
         connection,
@@ -231,7 +227,7 @@ async fn tunnel(
         "probes use only proxies with http:// here"
     );
     let (mut sender, connection) = http1_client().handshake(TokioIo::new(stream)).await?;
-    alloy_component::spawn(async move { drop(connection.with_upgrades().await) });
+    alloy_system::spawn(async move { drop(connection.with_upgrades().await) });
     let mut request = Request::new(Empty::<Bytes>::new());
     *request.method_mut() = Method::CONNECT;
     *request.uri_mut() = to.parse().context("the server's address")?;

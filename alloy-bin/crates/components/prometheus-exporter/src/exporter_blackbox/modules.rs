@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alloy_config::parse_duration;
+use alloy_go_compat::duration::parse_duration;
 use alloy_go_compat::regex::go_regex;
 use alloy_http::{ClientParts, header_name};
 use http::{HeaderValue, Method};

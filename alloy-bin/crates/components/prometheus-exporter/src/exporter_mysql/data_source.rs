@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use alloy_config::{Secret, parse_duration};
+use alloy_config::Secret;
+use alloy_go_compat::duration::parse_duration;
 use url::form_urlencoded;
 
 const PORT: u16 = 3306;

@@ -13,7 +13,7 @@ use super::arguments::{Arguments, Options};
 use super::collectors::Collector;
 use super::server::Connector;
 use crate::metric::{Metric, gauge};
-use alloy_component::{Condition, Fault};
+use alloy_system::{Condition, Fault};
 
 const SERVER_FAILS: Fault = Fault::error(
     "Source unreadable",
@@ -101,7 +101,7 @@ impl Scraper {
             self.tell(collector.name, outcome);
         }
         // The goodbye does not delay the page.
-        alloy_component::spawn(server.close());
+        alloy_system::spawn(server.close());
         page.render()
     }
 

@@ -6,8 +6,7 @@ use std::time::Duration;
 use regex::Regex;
 
 use super::collectors::{self, Collector};
-use alloy_config::internal::default_for_zero;
-use alloy_config::{Body, Decode};
+use alloy_config::{Body, Decode, default_for_zero};
 use alloy_go_compat::regex::go_regex;
 
 const MOUNT_POINTS_EXCLUDE: &str = "^/(dev|proc|run/credentials/.+|sys|var/lib/docker/.+)($|/)";

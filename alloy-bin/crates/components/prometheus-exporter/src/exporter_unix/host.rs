@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex};
 
 use super::arguments::Arguments;
 pub(super) use crate::metric::{Metric, counter, gauge, scaled};
-use alloy_component::Condition;
 use alloy_formats::telemetry::Page;
+use alloy_system::Condition;
 
 /// The settings of the exporter, and its state between two scrapes.
 pub(super) struct Host {

@@ -7,10 +7,11 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use super::host::{Host, gauge};
+use alloy_component::Target;
 use alloy_component::files::{Glob, find};
-use alloy_component::{Fault, Target, set_fault};
 use alloy_formats::telemetry::{MetricType, Page};
 use alloy_formats::{Item, Statement, TextFormat, parse_text};
+use alloy_system::{Fault, set_fault};
 
 const LEFT_OUT: Fault = Fault::error(
     "File unreadable",

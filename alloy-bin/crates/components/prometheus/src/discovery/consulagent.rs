@@ -4,7 +4,6 @@ use alloy_config::Body;
 use alloy_fleets::{Kind, Source, read_consul_agent};
 
 /// The kind of the component.
-#[doc(hidden)]
 #[derive(Default)]
 pub struct ConsulAgent;
 

@@ -95,8 +95,7 @@ impl Discover for File {
 
     async fn look(&self, arguments: &Arc<Arguments>) -> Looked {
         let (arguments, seen) = (arguments.clone(), self.seen.clone());
-        let looked =
-            alloy_component::spawn_blocking(move || look(&arguments, &mut lock(&seen))).await;
+        let looked = alloy_system::spawn_blocking(move || look(&arguments, &mut lock(&seen))).await;
         looked.unwrap_or_default()
     }
 

@@ -5,9 +5,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
-use alloy_component::internal::{Derived, Pairs, TargetList, Texts, long_work, read_label_set};
-use alloy_component::{Component, Context, ExportType, Exports, SharedTarget, export};
-use alloy_config::{Body, Capsule, Decode};
+use alloy_component::{
+    Component, Context, Derived, ExportType, Exports, SharedTarget, TargetList, export, long_work,
+    read_label_set,
+};
+use alloy_config::{Body, Capsule, Decode, Pairs, Texts};
 use alloy_relabel::{LabelSet, Rules};
 
 /// The arguments of the block.

@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use alloy_component::internal::SeriesPath;
-use alloy_config::internal::{at_least, default_for_zero};
-use alloy_config::{Body, Decode};
-use alloy_delivery::{self, EndpointBlock, WalSettings};
+use alloy_component::SeriesPath;
+use alloy_config::{Body, Decode, at_least, default_for_zero};
+use alloy_delivery::{EndpointBlock, WalSettings};
 use alloy_formats::Sends;
 use alloy_formats::telemetry::Labels;
 use alloy_http::{AwsOptions, HttpClientOptions};

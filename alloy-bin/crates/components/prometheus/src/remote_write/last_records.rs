@@ -8,7 +8,7 @@ use super::arguments::Message;
 use super::record::Record;
 use alloy_formats::SimilarRequests;
 use alloy_formats::telemetry::{ByGroup, Lanes, Metadata};
-use alloy_system::internal::StatePool;
+use alloy_system::memory::StatePool;
 
 /// Maximum size of all records of an endpoint. The series of further sources are encoded each time. A series takes
 /// 30 to 130 bytes, or almost none if another target has the same series apart from the target's labels.

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
-use alloy_component::{Condition, Fault, Reason};
 use alloy_delivery::Piece;
 use alloy_formats::telemetry::{
     ByGroup, KnownSamples, Labels, LabelsRef, Lanes, Partition, SampleBatch, salted_lane,
 };
+use alloy_system::{Condition, Fault, Reason};
 
 pub(super) const INVALID_TENANT: Reason = Reason::lost(
     "invalid_tenant",

@@ -267,14 +267,11 @@ fn endpoints(url: &str, said: &str, storage: &Path) -> Arc<Endpoints> {
     let arguments =
         decode(&format!("endpoint {{\nurl = {url:?}\n{said}\n}}")).expect("it is right");
     let external = Labels::new([("z", "1")]);
-    let (options, policy, state) = arguments.endpoints[0]
+    let (options, state) = arguments.endpoints[0]
         .options(&arguments.wal, &external, storage, DEADLINE)
         .unwrap();
     let all = Group::new(
-        vec![(
-            Outbox::open_with(options, policy).expect("the log can be opened"),
-            state,
-        )],
+        vec![(Outbox::open(options).expect("the log can be opened"), state)],
         Vec::new(),
     );
     Arc::new(Endpoints {

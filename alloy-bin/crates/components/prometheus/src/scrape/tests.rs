@@ -17,7 +17,7 @@ use alloy_component::{ConsumeError, Consumer, Exports, MetricsReceiver, Registra
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect as _, STALE_NAN, SampleBatch};
 use alloy_graph::{Checked, Graph, Host};
-use alloy_ownership::{self as ownership, ClusterFlags, Ownership};
+use alloy_ownership::{ClusterFlags, Ownership, StartOptions};
 use alloy_server::Components as _;
 use alloy_testing::{Behaviour, Targets};
 
@@ -173,10 +173,11 @@ impl World {
     /// ready yet.
     async fn new(targets: usize) -> World {
         let http = SocketAddr::from(([127, 0, 0, 1], 1));
-        let ownership = ownership::start(&ClusterFlags::default(), "host", http)
-            .await
-            .unwrap()
-            .ownership;
+        let ownership =
+            alloy_ownership::start(StartOptions::new(&ClusterFlags::default(), "host", http))
+                .await
+                .unwrap()
+                .ownership;
         let folder = tempfile::tempdir().unwrap();
         let config = folder.path().join("main.alloy");
         std::fs::write(&config, configuration("a", "")).unwrap();

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use alloy_component::{ProfilesReceiver, SharedTarget};
-use alloy_config::{Body, Decode, format_duration};
+use alloy_config::{Body, Decode};
+use alloy_go_compat::duration::format_duration;
 use alloy_http::HttpClientOptions;
 use alloy_scraping::scraper::Clustering;
 

@@ -9,10 +9,9 @@ use std::time::{Duration, SystemTime};
 use twox_hash::XxHash64;
 
 use super::{Pattern, PatternError, path_to_text};
-use crate::internal::{Pairs, Texts, label};
 use crate::targets::fields_like;
-use crate::{SharedTarget, Target};
-use alloy_config::Value;
+use crate::{SharedTarget, Target, label};
+use alloy_config::{Pairs, Texts, Value};
 
 pub(super) const PATH: &str = "__path__";
 const EXCLUDE: &str = "__path_exclude__";
@@ -37,7 +36,6 @@ impl Glob {
     ///
     /// NOTE: a discovered target is not checked, because all its labels would be computed at each change of the list. If
     /// its globs are wrong, it finds nothing, and the search tells that.
-    #[doc(hidden)]
     pub fn shared(target: SharedTarget) -> Result<Option<Self>, PatternError> {
         if target.object().texts().is_some() {
             return Ok(Some(Glob(target)));
@@ -50,7 +48,6 @@ impl Glob {
     }
 
     /// Returns the target.
-    #[doc(hidden)]
     pub fn target(&self) -> &SharedTarget {
         &self.0
     }
@@ -102,7 +99,6 @@ pub fn find_changed(
 }
 
 /// Returns the target of a file that a glob has found.
-#[doc(hidden)]
 pub fn file_target(glob: &SharedTarget, path: &str) -> Target {
     let mut target = glob.target();
     target.0.insert(PATH.to_owned(), path.to_owned());
@@ -110,7 +106,6 @@ pub fn file_target(glob: &SharedTarget, path: &str) -> Target {
 }
 
 /// Does the same as [`file_target`] for an export. The value shares the memory of the glob's labels.
-#[doc(hidden)]
 pub fn file_value(glob: &SharedTarget, path: &Arc<str>) -> Value {
     let path = Arc::clone(path);
     if glob.object().texts().is_some() {

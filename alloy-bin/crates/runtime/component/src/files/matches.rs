@@ -13,12 +13,10 @@ use super::globs::{Age, PATH, pattern_of};
 use super::listing::Listings;
 use super::paths::Troubles;
 use super::{Pattern, PatternError, path_to_text};
-use crate::SharedTarget;
-use crate::internal::Derived;
+use crate::{Derived, SharedTarget};
 
 /// The globs that a search covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Scope {
     /// Every glob of the list.
     All,
@@ -27,7 +25,6 @@ pub enum Scope {
 }
 
 /// The files that were found, each with a value that was made for it.
-#[doc(hidden)]
 pub struct Matches<T> {
     globs: Derived<Searched>,
     files: Files<T>,

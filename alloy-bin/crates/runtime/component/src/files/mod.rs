@@ -20,8 +20,10 @@ pub(crate) mod notices;
 mod path_text;
 mod paths;
 
-pub use globs::{Glob, find, find_changed};
-pub use notices::FolderNotices;
+pub use folder_watches::{FolderHints, FolderWatches};
+pub use globs::{Glob, file_target, file_value, find, find_changed};
+pub use matches::{Matches, Scope};
+pub use notices::{FolderNotices, note_no_instance, note_no_watch};
 pub use path_text::{path_to_text, text_to_path};
 pub use paths::{Pattern, PatternError};
 

@@ -93,7 +93,6 @@ impl FolderNotices {
 }
 
 /// Lists a problem if a watch has failed because the kernel has none left.
-#[doc(hidden)]
 pub fn note_no_watch(error: &io::Error) {
     // The kernel says "No space left on device", which would mislead.
     if error.kind() == io::ErrorKind::StorageFull {
@@ -102,7 +101,6 @@ pub fn note_no_watch(error: &io::Error) {
 }
 
 /// Lists the failure to create an inotify instance as a lasting problem.
-#[doc(hidden)]
 pub fn note_no_instance(error: &io::Error) {
     set_fault(&NO_INSTANCES, Some(error));
 }

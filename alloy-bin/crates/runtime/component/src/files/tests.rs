@@ -17,8 +17,8 @@ use proptest::test_runner::RngSeed;
 
 use super::name_glob::NameGlob;
 use super::{Glob, Pattern, find};
-use crate::internal::{Matches, Scope, file_value, replace_targets};
-use crate::{SharedTarget, Target};
+use crate::files::{Matches, Scope, file_value};
+use crate::{SharedTarget, Target, replace_targets};
 use alloy_config::{FromValue, Value};
 
 const FOLDERS: [&str; 6] = ["abab", "abba", "baab-a", "link", "up", "loop"];

@@ -26,11 +26,6 @@ mod queue;
 mod set_back;
 
 pub use equal_times::EqualTimes;
+pub use question::Question;
 pub use queue::{LineQueue, Release};
 pub use set_back::is_set_back;
-
-/// Items for the other crates of the agent. They are no API.
-#[doc(hidden)]
-pub mod internal {
-    pub use super::question::Question;
-}

@@ -9,7 +9,6 @@ thread_local! {
 /// The meaning of [`Unfinished::from`](crate::Unfinished::from). The question passes all components between a source
 /// and the one that joins lines. A receiver that ignores it answers [`Question::FirstLine`], which is always safe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Question {
     /// Where does the first unfinished entry begin?
     FirstLine,

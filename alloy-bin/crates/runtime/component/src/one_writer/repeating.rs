@@ -7,8 +7,9 @@ use bytes::{Buf, Bytes};
 use tokio::task::JoinSet;
 
 use super::{AGE, LocalWriter, OneWriter, Passing, State};
-use crate::{ConsumeError, inherit};
+use crate::ConsumeError;
 use alloy_ownership::Undelivered;
+use alloy_system::inherit;
 
 /// The interval at which a member is asked about its data. If it dies, what it has delivered in that time is sent twice.
 const ASK_INTERVAL: Duration = Duration::from_millis(200);

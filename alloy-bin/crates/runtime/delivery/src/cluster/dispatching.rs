@@ -18,8 +18,7 @@ use crate::wal::endpoint_log::now_ms;
 use alloy_cluster::delivery::{Action, CopyName, LogName, LogSettings, Progress};
 use alloy_cluster::timeouts::DISK_TIMEOUT;
 use alloy_formats::compress;
-use alloy_system::essential;
-use alloy_system::internal::BoxFuture;
+use alloy_system::{BoxFuture, essential};
 
 /// The sending of all logs of an endpoint. It ends when this is dropped.
 pub(crate) struct Dispatching {
@@ -133,12 +132,12 @@ impl Dispatching {
             Action::Resume(name) => {
                 if let Some(log) = logs.find(name) {
                     log.delivery.gate.connect(&link, name);
-                    if log.delivery.policy.has_series
+                    if log.delivery.options.policy.has_series
                         && matches!(&link, Link::Cluster(cluster) if cluster.is_handover_only())
                     {
                         log.delivery.oldest_first.among(&logs);
                     }
-                    if log.delivery.policy.has_samples {
+                    if log.delivery.options.policy.has_samples {
                         log.delivery.pacing.among(&logs);
                     }
                     self.sending.insert(name, log.start());

@@ -12,7 +12,7 @@ use crate::sending::routes::Tenant;
 use crate::wal::endpoint_log::EndpointLog;
 use crate::{Clear, Clearance};
 use alloy_formats::telemetry::Origin;
-use alloy_ownership::internal::lock;
+use alloy_ownership::lock;
 
 /// The interval at which a record is checked while an earlier one of its file is not delivered.
 const CHECK_INTERVAL: Duration = Duration::from_millis(25);

@@ -23,8 +23,7 @@ use crate::wal::endpoint_log::{EndpointLog, WINDOW};
 use crate::wal::unowned::SET_ASIDE;
 use crate::{LogLimits, LogState, Options, Outbox};
 use alloy_cluster::delivery::{Copied, CopyName, CopySize, LogName};
-use alloy_ownership::internal::lock;
-use alloy_ownership::{BacklogStatus, Destination};
+use alloy_ownership::{BacklogStatus, Destination, lock};
 
 /// The names of the folders with the adopted logs and with the copies.
 pub(crate) const ADOPTED: &str = "adopted";

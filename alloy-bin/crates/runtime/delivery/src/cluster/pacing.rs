@@ -11,7 +11,7 @@ use crate::sending::lane::Pending;
 use crate::sending::sample_times::{TOGETHER_MS, Times};
 use alloy_cluster::timeouts::TICK;
 use alloy_formats::compress;
-use alloy_ownership::internal::lock;
+use alloy_ownership::lock;
 
 /// The interval of the empty requests by which a log that waits learns of the end of an outage.
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);

@@ -10,7 +10,7 @@ use alloy_cluster::delivery::{DeliveryStatus, Inability};
 use alloy_cluster::timeouts::IDLE_INTERVAL;
 use alloy_formats::telemetry::{Page, write_metrics};
 use alloy_ownership::{BacklogStatus, Destination};
-use alloy_system::internal::storage_watch::note_failure;
+use alloy_system::storage_watch::note_failure;
 use alloy_system::{Condition, Fault};
 
 /// The time for which a backlog may lack a copy before that is a problem.

@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 
-use alloy_http::internal::explain_bad_request;
+use alloy_http::explain_bad_request;
 
 /// Returns the mistake in the URL, if the answer and the URL show one.
 pub(crate) fn wrong_url(status: StatusCode, text: &[u8], url: &str) -> Option<String> {

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::endpoint_status::Listing;
 use crate::Policy;
 use crate::settings::options::Retry;
-use alloy_ownership::internal::lock;
+use alloy_ownership::lock;
 
 /// The longest wait that an endpoint can demand with `Retry-After`. An endpoint that sends a wrong
 /// value must not stop delivery until the log is full.

@@ -29,10 +29,9 @@ use crate::settings::options::Options;
 use crate::settings::policy::Protocol;
 use crate::wal::endpoint_log::{EndpointLog, now_ms};
 use crate::wal::set_aside::Level;
-use crate::{Clear, Piece, Policy, Rejection};
+use crate::{Clear, Piece, Rejection};
 use alloy_cluster::timeouts::IDLE_INTERVAL;
-use alloy_system::Reason;
-use alloy_system::internal::SENT_ELSEWHERE;
+use alloy_system::{Reason, SENT_ELSEWHERE};
 
 /// The most requests of a log at the same time for each lane, unless the policy has a limit. Tenants have their own lanes.
 const REQUESTS_PER_LANE: usize = 8;
@@ -52,7 +51,6 @@ pub(crate) struct Delivery {
     pub(crate) endpoint_log: Arc<EndpointLog>,
     pub(crate) client: Arc<Client>,
     pub(crate) options: Arc<Options>,
-    pub(crate) policy: Policy,
     pub(crate) gate: Gate,
     pub(crate) oldest_first: OldestFirst,
     pub(crate) pacing: Pacing,
@@ -73,9 +71,8 @@ impl Delivery {
         endpoint_log: Arc<EndpointLog>,
         client: Arc<Client>,
         options: Arc<Options>,
-        policy: Policy,
     ) -> Self {
-        let lanes = options.batching.lanes.max(1);
+        let (lanes, policy) = (options.batching.lanes.max(1), options.policy);
         Delivery {
             files: options
                 .clearance
@@ -88,7 +85,6 @@ impl Delivery {
             endpoint_log,
             client,
             options,
-            policy,
             gate: Gate::default(),
             oldest_first: OldestFirst::default(),
             pacing: Pacing::default(),

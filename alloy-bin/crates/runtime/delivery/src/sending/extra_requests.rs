@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::request_limit::RequestLimit;
-use alloy_ownership::internal::lock;
+use alloy_ownership::lock;
 
 /// The number of requests whose series can be read during one round trip, below which extra requests only cost CPU.
 const READS_PER_ROUND_TRIP_MIN: u32 = 4;

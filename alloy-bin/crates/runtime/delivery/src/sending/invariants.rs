@@ -11,7 +11,7 @@ use super::lane::Pending;
 use crate::settings::policy::Protocol;
 use alloy_formats::telemetry::is_shared_lane;
 use alloy_formats::{LineList, SeriesKey, SeriesList};
-use alloy_ownership::internal::lock;
+use alloy_ownership::lock;
 
 /// The records of one lane that the checks need.
 #[derive(Default)]
@@ -134,7 +134,8 @@ pub(super) fn check_acknowledged<'p>(
 impl Record {
     /// Returns the records that have content, unless they are spans, which need no order.
     fn all(batch: &[Pending], delivery: &Delivery) -> impl Iterator<Item = Arc<Record>> {
-        let has_order = delivery.policy.has_series || delivery.policy.requests_max.is_none();
+        let has_order =
+            delivery.options.policy.has_series || delivery.options.policy.requests_max.is_none();
         let unsent = batch.iter().filter(move |one| has_order && !one.is_sent());
         unsent.map(|pending| {
             Arc::new(Record {

@@ -21,7 +21,7 @@ use super::tenant_lanes::Claim;
 use crate::cluster::file_order::FileOrder;
 use crate::{Clear, Piece};
 use alloy_formats::Part;
-use alloy_ownership::internal::lock;
+use alloy_ownership::lock;
 
 /// A record that is being sent, or a part of one.
 pub(crate) struct Pending {
@@ -206,7 +206,7 @@ impl Lane {
     pub(crate) async fn run(self: &Arc<Self>, sender: &Arc<Sender>, ended: CancellationToken) {
         let delivery = &sender.delivery;
         let mut flushes = sender.flushes.subscribe();
-        let mut tries = Tries::new(delivery.options.retry, delivery.policy);
+        let mut tries = Tries::new(delivery.options.retry, delivery.options.policy);
         while let Some(batch) = ended
             .run_until_cancelled(self.next_batch(delivery, &mut flushes))
             .await

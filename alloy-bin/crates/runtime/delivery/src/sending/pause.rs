@@ -4,7 +4,7 @@ use std::sync::Mutex;
 
 use tokio_util::sync::CancellationToken;
 
-use alloy_ownership::internal::lock;
+use alloy_ownership::lock;
 
 /// A cancellation that can be taken back when the tasks that it has ended are gone.
 #[derive(Default)]

@@ -83,11 +83,11 @@ impl Reader {
         } = &*log;
         let first_records = self.read_first_records().await;
         // Deferred records are sent in the order of the log, which is not that of the first ones.
-        self.may_defer = delivery.policy.has_tenants;
+        self.may_defer = delivery.options.policy.has_tenants;
         let mut next: Position = 0;
         let mut checked = Instant::now();
         let mut tenants_checked = checked;
-        let has_tenants = delivery.policy.has_tenants && !delivery.is_aside;
+        let has_tenants = delivery.options.policy.has_tenants && !delivery.is_aside;
         loop {
             if has_tenants && tenants_checked.elapsed() >= IDLE_INTERVAL {
                 tenants_checked = Instant::now();

@@ -3,7 +3,7 @@
 
 use std::sync::Mutex;
 
-use alloy_ownership::internal::lock;
+use alloy_ownership::lock;
 
 /// The most successful requests between two attempts to grow. A failed attempt costs one request, or one timeout.
 const PATIENCE_MAX: u32 = 64;

@@ -8,7 +8,7 @@ use http::Uri;
 use tokio::time::Instant;
 
 use super::backoff::Turns;
-use alloy_ownership::internal::lock;
+use alloy_ownership::lock;
 
 /// The most routes. Above it all of them are forgotten, and their back-offs start again.
 const ROUTES_MAX: usize = 10_000;

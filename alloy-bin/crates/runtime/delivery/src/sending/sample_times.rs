@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use alloy_wal::Position;
 use tokio::sync::Notify;
 
-use alloy_ownership::internal::lock;
+use alloy_ownership::lock;
 
 /// The most time by which a record may be ahead of one that is in a lane: half of what the stores allow.
 const LEAD_MS: i64 = 30 * 60 * 1000;

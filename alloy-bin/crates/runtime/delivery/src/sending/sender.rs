@@ -18,9 +18,9 @@ use super::reader::Reader;
 use crate::wal::endpoint_log::{EndpointLog, Segments};
 use crate::wal::refused::Store;
 use crate::wal::set_aside::{SetAside, without_prefix};
-use crate::{Clearance, Options, Piece, Policy};
+use crate::{Clearance, Options, Piece};
 use alloy_formats::telemetry::{Page, write_metrics};
-use alloy_ownership::internal::lock;
+use alloy_ownership::lock;
 
 /// Reads one log, sends its records and acknowledges them.
 pub(crate) struct Sender {
@@ -52,28 +52,17 @@ impl Sender {
     pub(crate) fn new(
         endpoint_log: Arc<EndpointLog>,
         options: Arc<Options>,
-        policy: Policy,
     ) -> anyhow::Result<Self> {
         let store = Store::new(&options, &endpoint_log.state());
-        let set_aside = SetAside::open(endpoint_log.clone(), &options, policy.segments)?;
+        let set_aside = SetAside::open(endpoint_log.clone(), &options, options.policy.segments)?;
         let client = Arc::new(Client::new(&options, store, set_aside));
-        Ok(Sender::of(Delivery::new(
-            endpoint_log,
-            client,
-            options,
-            policy,
-        )))
+        Ok(Sender::of(Delivery::new(endpoint_log, client, options)))
     }
 
     /// Creates the sender of an adopted log, which uses the connections of this one.
     pub(crate) fn adopted(&self, endpoint_log: EndpointLog, options: Options) -> Self {
-        let Delivery { client, policy, .. } = &self.delivery;
-        let delivery = Delivery::new(
-            Arc::new(endpoint_log),
-            client.clone(),
-            Arc::new(options),
-            *policy,
-        );
+        let client = &self.delivery.client;
+        let delivery = Delivery::new(Arc::new(endpoint_log), client.clone(), Arc::new(options));
         Sender {
             is_adopted: true,
             ..Sender::of(delivery)
@@ -82,9 +71,9 @@ impl Sender {
 
     /// Creates the sender of the data that is set aside, which uses the connections of this one.
     pub(super) fn of_set_aside(&self, log: Arc<EndpointLog>) -> Self {
-        let Delivery { client, policy, .. } = &self.delivery;
+        let client = &self.delivery.client;
         let options = Arc::new(client.set_aside.options.clone());
-        let mut delivery = Delivery::new(log, client.clone(), options, *policy);
+        let mut delivery = Delivery::new(log, client.clone(), options);
         delivery.is_aside = true;
         Sender::of(delivery)
     }
@@ -106,7 +95,7 @@ impl Sender {
     }
 
     pub(crate) fn segments(&self) -> Segments {
-        self.delivery.policy.segments
+        self.delivery.options.policy.segments
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -183,7 +172,7 @@ impl Sender {
     /// Does the same as [`Sender::flush`] for keys that move. Nobody scrapes a target meanwhile, and its next samples of
     /// remote write wait for the older ones. So that flush ends at the first failure. Other data would be repeated or overtaken.
     pub(crate) async fn flush_for_handover(&self, patience: Duration) -> bool {
-        if !self.delivery.policy.has_series {
+        if !self.delivery.options.policy.has_series {
             return self.flush(patience).await;
         }
         let outage = self.endpoint_status().wait_for_outage();

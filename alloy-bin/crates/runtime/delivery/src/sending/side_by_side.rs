@@ -19,7 +19,7 @@ use super::sender::Sender;
 use crate::refusals::answer::Obstacle;
 use alloy_formats::telemetry::is_shared_lane;
 use alloy_formats::{SeriesKey, SeriesList};
-use alloy_ownership::internal::lock;
+use alloy_ownership::lock;
 
 /// A lane is behind if its full requests would take this long one by one. Less is not worth reading their series.
 const BEHIND: Duration = Duration::from_millis(500);
@@ -94,7 +94,8 @@ impl SideBySide {
     /// Begins the next full request of the lane. `None`: there is none, or it has to wait.
     fn begin(&mut self, sender: &Arc<Sender>, lane: &Arc<Lane>) -> Option<()> {
         let delivery = &sender.delivery;
-        let permit = lock(&delivery.client.extra).try_take(delivery.policy.requests_max?)?;
+        let permit =
+            lock(&delivery.client.extra).try_take(delivery.options.policy.requests_max?)?;
         // The first request needs no permission, but without a second one its series would be read in vain.
         if lane.full_requests(delivery) == 0 || !lane.may_add_request(delivery) {
             return None;
@@ -186,7 +187,7 @@ impl SideBySide {
                 return None;
             }
             let mut series = Vec::new();
-            if delivery.policy.has_series && !pending.is_sent() {
+            if delivery.options.policy.has_series && !pending.is_sent() {
                 series.extend(
                     SeriesList::read(&pending.piece.body)?
                         .keys()
@@ -202,7 +203,7 @@ impl SideBySide {
             series.iter().all(is_new).then_some(series)
         };
         // The series of remote write show which records of a target have refused ones.
-        let needs_search = match delivery.policy.has_series {
+        let needs_search = match delivery.options.policy.has_series {
             true => delivery.is_too_large(batch),
             false => delivery.needs_search(batch, lane),
         };

@@ -18,7 +18,7 @@ use super::routes::Tenant;
 use super::sample_times::{Entry, SampleTimes, TOGETHER_MS, Times};
 use super::sender::Sender;
 use crate::Piece;
-use alloy_ownership::internal::lock;
+use alloy_ownership::lock;
 
 /// Maximum number of records in the shared memory. The log's window is eight times as large.
 const IN_FLIGHT_MAX: usize = 8192;
@@ -114,7 +114,7 @@ impl TenantLanes {
             late: BTreeSet::new(),
             ended: log.delivery.closing.child_token(),
             requests: TenantRequests::new(
-                log.delivery.policy.requests_max.unwrap_or(1),
+                log.delivery.options.policy.requests_max.unwrap_or(1),
                 log.options.endpoint.timeout,
             ),
             // The stamps of data that is set aside are those of its move.
@@ -125,6 +125,7 @@ impl TenantLanes {
             }),
             reserve: log
                 .delivery
+                .options
                 .policy
                 .has_tenants
                 .then(|| Room::new(shared.bytes / RESERVES)),
@@ -139,7 +140,7 @@ impl TenantLanes {
     pub(crate) fn need(&self, position: Position, stamp_ms: u64, piece: &Piece) -> Need {
         let bytes = (self.log.options.batching.form.weigh)(&piece.body);
         // Metadata has no time, and nothing waits for late records.
-        let has_time = self.log.delivery.policy.has_samples
+        let has_time = self.log.delivery.options.policy.has_samples
             && piece.items > 0
             && !self.late.contains(&position);
         Need {
@@ -237,7 +238,7 @@ impl TenantLanes {
             ..Pending::new(position, stamp_ms, piece)
         });
         let deadline = self.log.options.batching.deadline;
-        if delivery.policy.has_series
+        if delivery.options.policy.has_series
             && let Some(lane) = due_lane(&self.lanes, delivery.items_max(), deadline)
         {
             lane.hurry();

@@ -7,12 +7,14 @@ use std::time::Duration;
 use http::{HeaderMap, HeaderName, HeaderValue, Uri};
 
 use super::options::{Batching, Dialect, Endpoint, LogLimits, OnTooManyRequests, Options, Retry};
+use super::policy::Policy;
 use crate::wal::reassignment;
 use crate::wal::unowned::Unowned;
-use alloy_config::internal::{at_least, default_for_zero};
 use alloy_config::{
-    Body, ByteSize, ConversionError, Decode, FromValue, Secret, Value, always, ignore_with_warning,
+    Body, ConversionError, Decode, FromValue, Secret, Value, always, at_least, default_for_zero,
+    ignore_with_warning,
 };
+use alloy_go_compat::size::ByteSize;
 use alloy_http::{HttpClientOptions, checked_url, header_name, parse_url};
 
 /// The attributes of an `endpoint` block that are the same for every kind of endpoint.
@@ -155,7 +157,7 @@ impl EndpointBlock {
         fixed: &[(&'static str, &str)],
         retry: Retry,
         batching: Batching,
-        log: &WalBlock,
+        wal: &WalSettings,
         storage: &Path,
     ) -> anyhow::Result<Options> {
         let mut headers = self.header_map().map_err(anyhow::Error::msg)?;
@@ -181,8 +183,9 @@ impl EndpointBlock {
                 backends: None,
             },
             retry,
+            policy: Policy::default().with_segments(wal),
             batching,
-            log: log.limits,
+            log: wal.limits,
             tenant_patience: Options::TENANT_PATIENCE,
             clearance: None,
         })
@@ -228,64 +231,19 @@ pub(crate) fn folder(name: &str) -> String {
     name.chars().map(safe).collect()
 }
 
-/// The whole `wal` block.
+/// The `wal` block.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct WalSettings {
     /// The limits of each endpoint's log.
-    pub block: WalBlock,
+    pub limits: LogLimits,
     /// The treatment of new data while a log is full.
     pub when_full: WhenFull,
     /// True if segments are written and read through memory mappings.
     pub mmap: bool,
 }
 
-impl Decode for WalSettings {
-    fn decode(body: &mut Body<'_>) -> Self {
-        WalSettings {
-            block: WalBlock::decode(body),
-            when_full: body.optional("when_full", WhenFull::Refuse),
-            mmap: body.optional("mmap", false),
-        }
-    }
-}
-
-impl std::ops::Deref for WalSettings {
-    type Target = WalBlock;
-
-    fn deref(&self) -> &WalBlock {
-        &self.block
-    }
-}
-
-/// The treatment of new data while an endpoint's log is full.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-#[non_exhaustive]
-pub enum WhenFull {
-    /// The data is refused, so that its source waits or repeats it.
-    #[default]
-    Refuse,
-    /// The endpoint is optional: the data is dropped and counted, and its source goes on.
-    Drop,
-}
-
-impl FromValue for WhenFull {
-    fn from_value(value: &Value) -> Result<Self, ConversionError> {
-        ConversionError::one_of(
-            value,
-            &[("refuse", WhenFull::Refuse), ("drop", WhenFull::Drop)],
-        )
-    }
-}
-
-/// The limits of each endpoint's log in the `wal` block.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct WalBlock {
-    /// The limits of the log.
-    pub limits: LogLimits,
-}
-
-impl WalBlock {
+impl WalSettings {
     /// Maximum size of a record before compression. A record of this size fits into the log even if
     /// compression does not make it smaller.
     pub fn record_bytes_max(&self) -> u64 {
@@ -293,7 +251,7 @@ impl WalBlock {
     }
 }
 
-impl Decode for WalBlock {
+impl Decode for WalSettings {
     fn decode(body: &mut Body<'_>) -> Self {
         const FREED: &str = "the WAL is freed as soon as the endpoint has the data";
         const AT_ONCE: &str = "the WAL is read as it is written";
@@ -342,6 +300,30 @@ impl Decode for WalBlock {
         {
             body.error_at("max_bytes", "must be at least five times segment_bytes");
         }
-        WalBlock { limits }
+        WalSettings {
+            limits,
+            when_full: body.optional("when_full", WhenFull::Refuse),
+            mmap: body.optional("mmap", false),
+        }
+    }
+}
+
+/// The treatment of new data while an endpoint's log is full.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub enum WhenFull {
+    /// The data is refused, so that its source waits or repeats it.
+    #[default]
+    Refuse,
+    /// The endpoint is optional: the data is dropped and counted, and its source goes on.
+    Drop,
+}
+
+impl FromValue for WhenFull {
+    fn from_value(value: &Value) -> Result<Self, ConversionError> {
+        ConversionError::one_of(
+            value,
+            &[("refuse", WhenFull::Refuse), ("drop", WhenFull::Drop)],
+        )
     }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{HeaderMap, Request, Uri};
 
+use super::policy::Policy;
 use crate::Clearance;
 use crate::Piece;
 use alloy_formats::telemetry::lane_key;
@@ -23,6 +24,8 @@ pub struct Options {
     pub endpoint: Endpoint,
     /// The rules for repeating a request that the endpoint does not take.
     pub retry: Retry,
+    /// The rules for giving items up, and the facts about the records.
+    pub policy: Policy,
     /// The rules for joining records into requests.
     pub batching: Batching,
     /// The disk space and the times that the log may use.

@@ -1,5 +1,4 @@
-//! The rules for failed requests, and the kind of segments, that a component can set in addition to the
-//! [`Options`](crate::Options).
+//! [`Policy`]: the part of the [`Options`](crate::Options) that depends on the protocol and on the limits of retries.
 
 use std::time::Duration;
 
@@ -33,10 +32,9 @@ pub struct Policy {
 }
 
 /// The encoding of the records of a log. The store of refused data has the number.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Protocol {
-    /// Profiles, or the records of a program that uses this crate.
+    /// Profiles.
     Other = 0,
     /// Remote write 1.0 or 2.0.
     RemoteWrite = 1,
@@ -121,7 +119,6 @@ impl Policy {
     }
 
     /// Declares that one store gets the records as samples, so that no lane may run far ahead of another.
-    #[doc(hidden)]
     pub fn with_samples(self) -> Self {
         Policy {
             has_samples: true,
@@ -130,7 +127,6 @@ impl Policy {
     }
 
     /// Declares that the records are pushes of Loki.
-    #[doc(hidden)]
     pub fn with_lines(self) -> Self {
         Policy {
             has_lines: true,
@@ -140,7 +136,6 @@ impl Policy {
 
     /// Limits the parallel requests to at least 1, and lets a lane that is behind use them. The records have to be
     /// remote write, or need no order.
-    #[doc(hidden)]
     pub fn with_requests_max(self, requests_max: usize) -> Self {
         Policy {
             requests_max: Some(requests_max),

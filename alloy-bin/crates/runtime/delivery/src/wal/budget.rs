@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::sync::{Arc, Mutex, Weak};
 
-use alloy_ownership::internal::lock;
+use alloy_ownership::lock;
 use alloy_wal::{Log, Wal as _};
 use anyhow::{Context, bail};
 
 use super::endpoint_log::MAX_BYTES;
 use crate::LogLimits;
-use alloy_config::ByteSize;
+use alloy_go_compat::size::ByteSize;
 
 /// The part of a file system that the logs leave free.
 const FREE_PART: u64 = 10;
@@ -64,7 +64,6 @@ pub fn limit_logs(size: MaxSize, storage: &Path) -> anyhow::Result<()> {
 }
 
 /// Does the same as [`limit_logs`]. A percentage refers to the file system or to `volume_bytes`, whichever is smaller.
-#[doc(hidden)]
 pub fn limit_logs_on_volume(
     size: MaxSize,
     storage: &Path,

@@ -39,9 +39,9 @@ use crate::{LogLimits, LogState, Options};
 use alloy_cluster::delivery::OpenLog;
 use alloy_cluster::timeouts::RETRY_INTERVAL;
 use alloy_formats::telemetry::{Page, write_metrics};
-use alloy_ownership::internal::lock;
+use alloy_ownership::lock;
 use alloy_system::Account;
-use alloy_system::internal::storage_watch::{checked, timed};
+use alloy_system::storage_watch::{checked, timed};
 
 /// The name of the consumer that stands for the endpoint.
 pub(crate) const CONSUMER: &str = "endpoint";

@@ -17,8 +17,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::endpoint_log::now_ms;
 use alloy_cluster::timeouts::{IDLE_INTERVAL, RETRY_INTERVAL};
-use alloy_ownership::internal::lock;
-use alloy_system::internal::storage_watch::{note_full, timed_by_sync};
+use alloy_ownership::lock;
+use alloy_system::storage_watch::{note_full, timed_by_sync};
 
 /// The name of the log in reports about the volume.
 pub(crate) const WAL: &str = "the WAL";

@@ -110,7 +110,6 @@ impl Journal {
 
     /// Reads some of the records that [`Journal::open`] has found again, from the one with this `end` on, and may wait for
     /// the disk. The result has the `end` of each. A record that can no longer be read has no piece.
-    #[doc(hidden)]
     pub fn read_again(&self, end: Position) -> anyhow::Result<Vec<(Position, Option<Piece>)>> {
         let mut pieces = Vec::new();
         for item in self.endpoint_log.read_now(end - 1)? {

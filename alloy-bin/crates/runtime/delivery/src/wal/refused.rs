@@ -17,9 +17,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-#[doc(hidden)]
 pub use self::entry::Entry;
-#[doc(hidden)]
 pub use self::folder::{RefusedFolder, Selection};
 use crate::wal::endpoint_log::EndpointLog;
 use crate::wal::set_aside::{Level, SetAside};

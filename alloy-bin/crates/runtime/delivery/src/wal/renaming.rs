@@ -177,7 +177,7 @@ pub(crate) fn destination(sender: &Sender) -> String {
     let kind = (
         endpoint.dialect,
         endpoint.takes_spans,
-        sender.delivery.policy.has_series,
+        sender.delivery.options.policy.has_series,
     );
     let backends = endpoint.backends.as_ref().map(|all| all.source());
     let place = format!("{} {kind:?} {backends:?}", endpoint.url);

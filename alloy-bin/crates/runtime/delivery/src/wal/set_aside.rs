@@ -20,12 +20,11 @@ use bytes::BufMut as _;
 use tokio::sync::Mutex as AsyncMutex;
 use twox_hash::XxHash3_64;
 
-#[doc(hidden)]
 pub use self::requests::{SetAsideFolder, SetAsideRequest};
 use super::endpoint_log::{EndpointLog, Segments, first_group};
 use crate::{Error, LogState, Options, Piece};
 use alloy_formats::telemetry::lane_key;
-use alloy_ownership::internal::lock;
+use alloy_ownership::lock;
 
 const PREFIX_BYTES: usize = 9;
 /// The most records from the oldest one that waits. The reader needs about 60 bytes of memory for each.

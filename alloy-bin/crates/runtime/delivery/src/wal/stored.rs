@@ -14,7 +14,6 @@ use crate::{Piece, WithPoints};
 const BASES_BYTES_MAX: usize = 1 << 30;
 
 /// Reads the records of one log, which must be given oldest first.
-#[doc(hidden)]
 pub struct PieceReader {
     with_points: WithPoints,
     bases: BTreeMap<Position, Bytes>,

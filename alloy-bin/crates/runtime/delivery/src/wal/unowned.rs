@@ -238,7 +238,6 @@ impl UnownedLogs {
     }
 
     /// Sets the channel that tells whether this member may run no configuration.
-    #[doc(hidden)]
     pub fn with_suspension(mut self, is_suspended: watch::Receiver<bool>) -> Self {
         self.is_suspended = Some(is_suspended);
         self

@@ -24,7 +24,7 @@ impl Setup {
 
     async fn with_requests_of(items: usize) -> Self {
         let mut world = World::new().await;
-        world.policy = Policy::default().with_series();
+        world.options.policy = Policy::default().with_series();
         world.options.batching.max_items = items;
         let store = Store::of(&mut world).await;
         let outbox = world.open().await;
@@ -282,7 +282,7 @@ async fn an_overtaken_backlog_is_given_up_after_one_probe_for_each_scrape_and_ke
     assert_eq!(stored, 3 * 47 * 24);
     // Each late scrape takes one probe. The first one of a target takes four, and has to be found.
     assert!(requests < (24 + 12) * 47, "{requests} requests");
-    let folder = crate::internal::RefusedFolder::of_log(&setup.world.options.directory);
+    let folder = crate::RefusedFolder::of_log(&setup.world.options.directory);
     let entries = folder
         .numbers()
         .unwrap()

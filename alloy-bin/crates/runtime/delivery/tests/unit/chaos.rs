@@ -156,7 +156,7 @@ async fn chaos(seed: u64, runs: AgentRun, protocol: Protocol) {
     println!("seed {seed:#x}");
     let chance = Chance::new(seed);
     let mut world = World::new().await;
-    world.policy = world.policy.with_series();
+    world.options.policy = world.options.policy.with_series();
     let way = Way::to(world.receiver.address(), Chance::new(!seed)).await;
     world.options.endpoint.url = format!("http://{}/api/v1/write", way.address)
         .parse()

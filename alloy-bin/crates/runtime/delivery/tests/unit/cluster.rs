@@ -4,7 +4,7 @@ use super::*;
 use crate::cluster::link::Link;
 use alloy_cluster::delivery::{DeliveryStatus, LogName};
 use alloy_formats::telemetry::{pushed_lane, shared_lane};
-use alloy_ownership::{self as ownership, ClusterFlags, Destination, Joined};
+use alloy_ownership::{ClusterFlags, Destination, Joined, StartOptions};
 
 /// An outbox on a member of a cluster.
 struct Member {
@@ -57,20 +57,21 @@ async fn member_that_joins(
         join_addresses: other.into_iter().collect(),
         ..ClusterFlags::default()
     };
+    let options = StartOptions {
+        backlog_wait: setup.wait,
+        has_backlog_copies: setup.has_copies,
+        ..StartOptions::new(&flags, name, address)
+    };
     let Joined {
         ownership, member, ..
-    } = ownership::start(&flags, name, address).await.unwrap();
-    ownership.set_backlog_wait(setup.wait);
-    if !setup.has_copies {
-        ownership.turn_off_copies();
-    }
+    } = alloy_ownership::start(options).await.unwrap();
     let folder = world.folder.path().join(name);
     let mut options = Options {
         directory: folder.join("log"),
         ..world.options.clone()
     };
     options.batching.deadline = setup.deadline;
-    let outbox = Outbox::open_with(options.clone(), world.policy).unwrap();
+    let outbox = Outbox::open(options.clone()).unwrap();
     outbox.join_cluster(&ownership, "sink", setup.names, &folder);
     let membership = tokio::spawn(member.run(CancellationToken::new()));
     ownership.activate().await;
@@ -112,6 +113,13 @@ impl Member {
             panic!("the member is in no cluster");
         };
         destination
+    }
+
+    /// Tells the other members that this one has no backlog, whatever its log holds.
+    fn report_no_backlog(&self) {
+        self.destination().change(&mut |dispatcher, now| {
+            dispatcher.backlogs_mut().set_own(now, Default::default());
+        });
     }
 
     async fn has_status(&self, what: &str, is_so: impl Fn(&DeliveryStatus) -> bool) {
@@ -221,7 +229,7 @@ async fn after_an_outage_of_hours_a_member_waits_for_another_unless_that_is_stuc
     // The minute in which the second member gets its first target, and true if the first one cannot deliver.
     for (first_minute, is_stuck) in [(0, false), (170, false), (0, true)] {
         let mut world = World::new().await;
-        world.policy = Policy::default().with_series();
+        world.options.policy = Policy::default().with_series();
         world.options.batching.max_items = 20;
         let store = super::store::Store::of(&mut world).await;
         store.refuse(|_| Some((503, "")));
@@ -267,7 +275,7 @@ async fn a_key_that_waits_for_another_member_holds_up_no_fresh_data() {
     let series = Policy::default().with_series();
     for policy in [series, series.with_tenants()] {
         let mut world = World::new().await;
-        world.policy = policy;
+        world.options.policy = policy;
         let ([one, two], [crashing, _sending]) = pair(&world, NO_COPIES).await;
         let (moved, other, not_shared) = (shared_lane(1), shared_lane(2), 3);
         one.accept_long(moved, 0..5).await;
@@ -321,8 +329,9 @@ async fn a_member_reports_the_records_that_it_holds_although_they_are_not_late()
     let destination = two.destination();
     let is_reported = || {
         destination
+            .dispatcher()
+            .backlogs()
             .statuses()
-            .iter()
             .any(|status| status.name.as_str() == "three")
     };
     eventually("the held records are reported", async || {
@@ -567,7 +576,9 @@ async fn an_endpoint_stays_the_same_destination_with_a_sibling_or_with_another_u
         let two = member(&world, "two", Some(&one), Setup { names, ..DEFAULT }).await;
         let [leaving, _sending] = [send(&one.outbox), send(&two.outbox)];
         eventually("they have met", async || {
-            (one.ownership.peers().len() == 2 && two.destination().is_ready()).then_some(())
+            (one.ownership.peers().len() == 2
+                && two.destination().dispatcher().backlogs().is_ready())
+            .then_some(())
         })
         .await;
         one.accept(shared_lane(1), 0..5).await;
@@ -604,14 +615,14 @@ async fn a_small_copy_grows_with_large_records() {
 async fn duplicates_cost_no_request_and_late_scrapes_are_not_searched() {
     for takes_late_data in [false, true] {
         let mut world = World::new().await;
-        world.policy = Policy::default().with_series();
+        world.options.policy = Policy::default().with_series();
         world.options.batching.max_items = 100;
         let store = store::Store::of(&mut world).await;
         let one = member(&world, "one", None, DEFAULT).await;
         let two = member(&world, "two", Some(&one), DEFAULT).await;
         // The second member has the same slots and earlier ones, and sends nothing until the first has delivered.
         two.accept_metric("up", shared_lane(1), 1..601).await;
-        two.destination().set_backlog(Default::default());
+        two.report_no_backlog();
         let _first = send(&one.outbox);
         one.accept_metric("up", shared_lane(1), 301..601).await;
         store.has(300).await;
@@ -646,14 +657,14 @@ async fn duplicates_cost_no_request_and_late_scrapes_are_not_searched() {
 #[tokio::test(flavor = "multi_thread")]
 async fn pushed_series_with_the_timestamps_of_other_series_are_no_duplicates() {
     let mut world = World::new().await;
-    world.policy = Policy::default().with_series();
+    world.options.policy = Policy::default().with_series();
     let store = store::Store::of(&mut world).await;
     let one = member(&world, "one", None, DEFAULT).await;
     let two = member(&world, "two", Some(&one), DEFAULT).await;
     let (pushed, scraped) = (pushed_lane(1), shared_lane(2));
     two.accept_metric("calls_of_two", pushed, 1..6).await;
     two.accept_metric("up", scraped, 1..4).await;
-    two.destination().set_backlog(Default::default());
+    two.report_no_backlog();
     let _first = send(&one.outbox);
     one.accept_metric("calls_of_one", pushed, 1..11).await;
     one.accept_metric("up", scraped, 1..11).await;
@@ -674,7 +685,7 @@ async fn pushed_series_with_the_timestamps_of_other_series_are_no_duplicates() {
 #[tokio::test(flavor = "multi_thread")]
 async fn pushed_series_are_delivered_behind_the_mark_that_other_series_have_raised() {
     let mut world = World::new().await;
-    world.policy = Policy::default().with_series();
+    world.options.policy = Policy::default().with_series();
     let store = store::Store::of(&mut world).await;
     let one = member(&world, "one", None, DEFAULT).await;
     let two = member(&world, "two", Some(&one), DEFAULT).await;
@@ -682,7 +693,7 @@ async fn pushed_series_are_delivered_behind_the_mark_that_other_series_have_rais
     two.accept_metric("up", shared_lane(1), 1..4).await;
     two.accept_metric("calls_of_two", shared_lane(2), 1..6)
         .await;
-    two.destination().set_backlog(Default::default());
+    two.report_no_backlog();
     let _first = send(&one.outbox);
     one.accept_metric("up", shared_lane(1), 10..11).await;
     one.accept_metric("calls_of_one", shared_lane(2), 10..11)
@@ -734,7 +745,7 @@ async fn the_drops_of_an_ha_tracker_are_a_loss_only_in_a_cluster() {
     one.accept(shared_lane(1), 0..5).await;
     wait_for_count(&one.outbox, |metrics| &metrics.rejected_items, 5).await;
 
-    let replica = Outbox::open_with(world.options.clone(), world.policy).unwrap();
+    let replica = Outbox::open(world.options.clone()).unwrap();
     let _replica = send(&replica);
     let full_request = Vec::from_iter((0..10).map(|number| record("test", 1, number)));
     replica.accept(&full_request).await.unwrap();
@@ -745,7 +756,7 @@ async fn the_drops_of_an_ha_tracker_are_a_loss_only_in_a_cluster() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_tenant_that_fails_alone_keeps_its_copy_and_survives_its_member() {
     let mut world = World::new().await;
-    world.policy = world.policy.with_tenants();
+    world.options.policy = world.options.policy.with_tenants();
     let store = store::Store::of(&mut world).await;
     store.refuse(|sample| (sample.tenant == "a").then_some((503, "")));
     let ([one, _two], [crashing, _sending]) = pair(&world, DEFAULT).await;
@@ -773,7 +784,7 @@ async fn a_tenant_that_fails_alone_keeps_its_copy_and_survives_its_member() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failing_tenant_stops_no_other_on_the_member_that_has_adopted_its_backlog() {
     let mut world = World::new().await;
-    world.policy = world.policy.with_tenants();
+    world.options.policy = world.options.policy.with_tenants();
     let log = &mut world.options.log;
     (log.segment_bytes, log.max_bytes) = (64 << 10, Some(2 << 20));
     let store = store::Store::of(&mut world).await;
@@ -836,7 +847,7 @@ async fn pair_before_flush(world: &World) -> ([Member; 2], [Sending; 2]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_flush_of_a_target_that_moves_ends_at_a_failure_and_its_next_samples_wait() {
     let mut world = World::new().await;
-    world.policy = Policy::default().with_series();
+    world.options.policy = Policy::default().with_series();
     world.receiver.answer(Answer::Refuse(503));
     let ([one, two], _sending) = pair_before_flush(&world).await;
     bounded(one.outbox.flush(LONG)).await;
@@ -852,7 +863,7 @@ async fn the_flush_of_a_target_that_moves_ends_at_a_failure_and_its_next_samples
 async fn a_flush_in_a_cluster_waits_for_a_slow_answer_and_for_a_retry_of_other_data() {
     for policy in [Policy::default().with_series(), Policy::default()] {
         let mut world = World::new().await;
-        world.policy = policy;
+        world.options.policy = policy;
         let store = store::Store::of(&mut world).await;
         store.delay(|_| Duration::from_millis(300));
         let mut fails = !policy.has_series;

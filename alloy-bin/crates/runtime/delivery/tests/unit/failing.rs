@@ -4,12 +4,12 @@ use alloy_testing::Random;
 
 use super::store::{Sample, Store, page};
 use super::*;
-use crate::internal::{SetAsideFolder, SetAsideRequest};
+use crate::{SetAsideFolder, SetAsideRequest};
 
 /// One lane whose requests do not wait. All its items are of one stream, unless the policy has series.
 async fn start(policy: Policy) -> (World, Store, Outbox) {
     let mut world = World::new().await;
-    world.policy = policy;
+    world.options.policy = policy;
     world.options.batching.deadline = Duration::ZERO;
     let store = Store::of(&mut world).await;
     let outbox = world.open().await;
@@ -23,7 +23,7 @@ fn limited(limit: RetryLimit) -> Policy {
 /// Lanes of remote write with requests of 400 samples.
 async fn start_series(prepare: impl FnOnce(&mut Options)) -> (World, Store, Outbox) {
     let mut world = World::new().await;
-    world.policy = Policy::default().with_series();
+    world.options.policy = Policy::default().with_series();
     world.options.batching.deadline = Duration::ZERO;
     world.options.batching.max_items = 400;
     prepare(&mut world.options);
@@ -74,7 +74,7 @@ async fn bad_items_are_given_up_at_a_configured_limit_wherever_they_are() {
 #[tokio::test]
 async fn random_failures_at_a_low_limit_give_up_few_items() {
     let mut world = World::new().await;
-    world.policy = limited(RetryLimit::Retries(2));
+    world.options.policy = limited(RetryLimit::Retries(2));
     world.options.batching.deadline = Duration::ZERO;
     world.options.batching.max_items = 16;
     world.options.retry.max_backoff = Duration::from_millis(2);
@@ -118,7 +118,7 @@ async fn a_command_skips_the_bad_items_of_a_single_stream_and_ends_the_back_off(
         sending.stop().await;
         assert_eq!(store.stored().len() as i64, items - 1);
         store.assert_order();
-        let refused = internal::RefusedFolder::of_log(&world.options.directory);
+        let refused = RefusedFolder::of_log(&world.options.directory);
         let [entry] = refused.read(0).unwrap().try_into().unwrap();
         assert!(entry.why.ends_with("no way"), "{entry:?}");
     }

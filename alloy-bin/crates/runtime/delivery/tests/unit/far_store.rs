@@ -12,7 +12,7 @@ const ROUND_TRIP: Duration = Duration::from_millis(30);
 /// One lane whose requests have four samples, and a store that refuses late ones.
 async fn start() -> (World, Store) {
     let mut world = World::new().await;
-    world.policy = Policy::default()
+    world.options.policy = Policy::default()
         .with_series()
         .with_requests_max(REQUESTS_MAX);
     world.options.batching.deadline = Duration::ZERO;
@@ -242,7 +242,7 @@ async fn a_refused_series_does_not_end_the_parallel_requests_of_its_target() {
 #[tokio::test]
 async fn the_failures_of_another_tenant_do_not_end_the_parallel_requests() {
     let (mut world, store) = start().await;
-    world.policy = world.policy.with_tenants();
+    world.options.policy = world.options.policy.with_tenants();
     store.refuse(|sample| (sample.tenant == "a").then_some((429, "")));
     let outbox = world.open().await;
     let other = Piece {

@@ -8,7 +8,7 @@ const MINUTE_MS: i64 = 60_000;
 /// Two lanes whose requests have 20 samples, and wait long to fill up.
 async fn start(policy: Policy) -> (World, Store, Outbox) {
     let mut world = World::new().await;
-    world.policy = policy;
+    world.options.policy = policy;
     (
         world.options.batching.lanes,
         world.options.batching.max_items,

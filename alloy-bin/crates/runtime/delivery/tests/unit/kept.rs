@@ -4,7 +4,7 @@ use alloy_system::{Account, Flow, Problem};
 
 use super::store::{Store, page};
 use super::*;
-use crate::internal::{Entry, RefusedFolder, Selection};
+use crate::{Entry, RefusedFolder, Selection};
 
 fn entries(folder: &RefusedFolder) -> Vec<Entry> {
     let numbers = folder.numbers().unwrap().into_iter();

@@ -51,7 +51,6 @@ struct World {
     folder: tempfile::TempDir,
     receiver: Receiver,
     options: Options,
-    policy: Policy,
 }
 
 impl World {
@@ -66,14 +65,13 @@ impl World {
             folder,
             receiver,
             options,
-            policy: Policy::default(),
         }
     }
 
     /// Opens the outbox. An earlier outbox may need a moment to release its log.
     async fn open(&self) -> Outbox {
         eventually("the log is free", async || {
-            Outbox::open_with(self.options.clone(), self.policy).ok()
+            Outbox::open(self.options.clone()).ok()
         })
         .await
     }
@@ -135,6 +133,7 @@ fn options(folder: &Path, receiver: &Receiver) -> Options {
             sync_interval,
             max_age: None,
         },
+        policy: Policy::default(),
         tenant_patience: Duration::ZERO,
         clearance: None,
     }

@@ -35,7 +35,7 @@ impl Clearance for Members {
 
 async fn loki(members: &Arc<Members>) -> World {
     let mut world = World::new().await;
-    world.policy = world.policy.with_lines();
+    world.options.policy = world.options.policy.with_lines();
     let options = &mut world.options;
     options.clearance = Some(members.clone());
     options.endpoint.url = world.receiver.push_url().parse().unwrap();

@@ -28,7 +28,10 @@ async fn open(world: &World, blocks: &[&EndpointBlock]) -> (Vec<Outbox>, Vec<Uno
             log,
             ..
         } = world.options.clone();
-        let wal = WalBlock { limits: log };
+        let wal = WalSettings {
+            limits: log,
+            ..WalSettings::default()
+        };
         let options = block.options(&REMOTE_WRITE_HEADERS, retry, batching, &wal, &storage);
         Outbox::open(options.expect("valid")).expect("a log")
     });

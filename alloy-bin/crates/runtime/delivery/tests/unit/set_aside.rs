@@ -6,8 +6,8 @@ use alloy_system::{Account, Flow};
 
 use super::store::{Store, page};
 use super::*;
-use crate::internal::{SetAsideFolder, SetAsideRequest};
 use crate::wal::endpoint_log::Segments;
+use crate::{SetAsideFolder, SetAsideRequest};
 
 const METRICS: [&str; 4] = ["up", "a", "b", "c"];
 
@@ -24,7 +24,7 @@ struct Setup {
 impl Setup {
     async fn new(prepare: impl FnOnce(&mut Options)) -> Self {
         let mut world = World::new().await;
-        world.policy = Policy::default().with_series().with_tenants();
+        world.options.policy = Policy::default().with_series().with_tenants();
         world.options.batching.max_items = 1000;
         world.options.batching.deadline = Duration::ZERO;
         let log = &mut world.options.log;
@@ -327,7 +327,7 @@ async fn the_data_of_a_member_that_leaves_goes_back_into_its_log() {
 async fn the_series_that_0_4_0_has_set_aside_are_delivered_before_their_later_samples() {
     for has_tenants in [false, true] {
         let mut setup = Setup::new(|options| options.batching.lanes = 2).await;
-        setup.world.policy.has_tenants = has_tenants;
+        setup.world.options.policy.has_tenants = has_tenants;
         let levels = [(1, 40..50), (2, 20..40), (3, 0..20)];
         let records = levels
             .into_iter()

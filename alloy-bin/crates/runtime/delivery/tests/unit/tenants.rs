@@ -10,7 +10,7 @@ use alloy_formats::telemetry::Origin;
 
 async fn world() -> (World, Store) {
     let mut world = World::new().await;
-    world.policy = world.policy.with_tenants();
+    world.options.policy = world.options.policy.with_tenants();
     let store = Store::of(&mut world).await;
     (world, store)
 }

@@ -87,11 +87,8 @@ async fn a_500_drops_only_at_a_configured_limit_and_never_while_the_receiver_fai
         with_points: None,
         weigh: packed_plain_bytes,
     };
-    let outbox = Outbox::open_with(
-        options,
-        Policy::default().with_limit(RetryLimit::Retries(5)),
-    )
-    .unwrap();
+    options.policy = Policy::default().with_limit(RetryLimit::Retries(5));
+    let outbox = Outbox::open(options).unwrap();
     let sending = send(&outbox);
     let rejected = || outbox.figures().rejected_items.load(Ordering::Relaxed);
 

@@ -16,7 +16,6 @@ use alloy_http::escape;
 use alloy_scraping::discovery::Looked;
 
 /// Reads the arguments of `discovery.consulagent`.
-#[doc(hidden)]
 pub fn read_consul_agent(body: &mut Body<'_>) -> Box<dyn Source> {
     Box::new(Agent(Settings::read(body, "")))
 }

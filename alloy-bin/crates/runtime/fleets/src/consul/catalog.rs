@@ -29,7 +29,6 @@ const LOOK_TARGETS: usize = 5000;
 const COLLECT: Duration = Duration::from_millis(500);
 
 /// Reads the arguments of `discovery.consul`.
-#[doc(hidden)]
 pub fn read_consul(body: &mut Body<'_>) -> Box<dyn Source> {
     let path_prefix = of_segments(&optional_text(body, "path_prefix", ""));
     let settings = Settings::read(body, &path_prefix);

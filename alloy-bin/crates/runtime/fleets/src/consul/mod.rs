@@ -12,5 +12,4 @@ mod catalog;
 mod query;
 mod settings;
 
-#[doc(hidden)]
 pub use self::{agent::read_consul_agent, catalog::read_consul};

@@ -14,7 +14,7 @@ use super::settings::Settings;
 use crate::client::Client;
 use crate::path::with_query;
 use crate::reply::Reply;
-use alloy_system::internal::Retry;
+use alloy_system::Retry;
 
 /// The longest time that the server holds a query, as in Prometheus.
 const WAIT_MAX: Duration = Duration::from_secs(120);
@@ -42,7 +42,7 @@ impl Query {
             unread: unread.clone(),
             news: news.clone(),
         };
-        let task = alloy_component::spawn(alloy_component::essential(task.run()));
+        let task = alloy_system::spawn(alloy_system::essential(task.run()));
         Query {
             unread,
             failure: None,

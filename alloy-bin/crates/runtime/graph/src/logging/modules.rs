@@ -1,11 +1,11 @@
-//! The names of modules in `levels`: the paths of the crate `alloy_bin`, which re-exports the
-//! agent's crates.
+//! The names of modules in `levels`, and the code that each of them means.
 
 use std::collections::BTreeMap;
 
 /// The crates that the agent consists of.
-const CRATES: [&str; 35] = [
+const CRATES: [&str; 36] = [
     "alloy_bin",
+    "alloy_collector",
     "alloy_component",
     "alloy_config",
     "alloy_convert",
@@ -42,13 +42,14 @@ const CRATES: [&str; 35] = [
     "alloy_traces",
 ];
 
-/// The paths that `alloy_bin` re-exports, with the released paths of their code. For each name, the
-/// longest matching path is used.
-const REEXPORTS: &[(&str, &[&str])] = &[
+/// The names that `docs/configuration.md` gives the parts of the agent, with the paths of their code. For each name, the
+/// longest matching row is used.
+const NAMES: &[(&str, &[&str])] = &[
     ("alloy_bin", &CRATES),
     (
         "alloy_bin::components",
         &[
+            "alloy_collector",
             "alloy_docker",
             "alloy_exporters",
             "alloy_faro",
@@ -59,6 +60,7 @@ const REEXPORTS: &[(&str, &[&str])] = &[
             "alloy_processors",
             "alloy_prometheus",
             "alloy_pyroscope",
+            "alloy_scraping::scraper",
             "alloy_syslog",
         ],
     ),
@@ -68,6 +70,7 @@ const REEXPORTS: &[(&str, &[&str])] = &[
             "alloy_docker::discovery",
             "alloy_kubernetes::discovery",
             "alloy_prometheus::discovery",
+            "alloy_scraping::discovery",
         ],
     ),
     ("alloy_bin::components::faro", &["alloy_faro"]),
@@ -80,11 +83,12 @@ const REEXPORTS: &[(&str, &[&str])] = &[
             "alloy_loki",
             "alloy_process",
             "alloy_syslog",
+            "alloy_tailing::followed_files",
         ],
     ),
     (
         "alloy_bin::components::otelcol",
-        &["alloy_otelcol", "alloy_processors"],
+        &["alloy_collector", "alloy_otelcol", "alloy_processors"],
     ),
     (
         "alloy_bin::components::prometheus",
@@ -92,6 +96,7 @@ const REEXPORTS: &[(&str, &[&str])] = &[
             "alloy_exporters",
             "alloy_kubernetes::prometheus",
             "alloy_prometheus",
+            "alloy_scraping::scraper",
         ],
     ),
     ("alloy_bin::components::pyroscope", &["alloy_pyroscope"]),
@@ -101,109 +106,46 @@ const REEXPORTS: &[(&str, &[&str])] = &[
     ),
     ("alloy_bin::config", &["alloy_config"]),
     ("alloy_bin::formats", &["alloy_formats", "alloy_otlp"]),
-    ("alloy_bin::graph", &["alloy_component", "alloy_graph"]),
-    ("alloy_bin::http_client", &["alloy_component::http_client"]),
-    ("alloy_bin::kubernetes", &["alloy_kubernetes::kubernetes"]),
+    (
+        "alloy_bin::graph",
+        &[
+            "alloy_component",
+            "alloy_graph",
+            "alloy_system::open_files",
+            "alloy_system::storage",
+        ],
+    ),
+    ("alloy_bin::http_client", &["alloy_http"]),
+    ("alloy_bin::kubernetes", &["alloy_kube_client"]),
     ("alloy_bin::logging", &["alloy_graph::logging"]),
     ("alloy_bin::otlp", &["alloy_otelcol::otlp"]),
     ("alloy_bin::outbox", &["alloy_delivery"]),
-    ("alloy_bin::ownership", &["alloy_component::ownership"]),
-    ("alloy_bin::relabel", &["alloy_component::relabel"]),
-    ("alloy_bin::scraping", &["alloy_prometheus::scraping"]),
+    ("alloy_bin::ownership", &["alloy_ownership"]),
+    ("alloy_bin::relabel", &["alloy_relabel"]),
+    ("alloy_bin::scraping", &["alloy_scraping"]),
     ("alloy_bin::server", &["alloy_server"]),
     ("alloy_bin::stages", &["alloy_process::stages"]),
     ("alloy_bin::syntax", &["alloy_config::syntax"]),
-    ("alloy_bin::tailing", &["alloy_loki::tailing"]),
+    ("alloy_bin::tailing", &["alloy_tailing"]),
     ("alloy_bin::telemetry", &["alloy_formats::telemetry"]),
-];
-
-/// The released paths of code that is defined somewhere else, with the paths of that code. A module comes
-/// after the module that contains it.
-const MOVED: &[(&str, &str)] = &[
-    ("alloy_component::http_client", "alloy_http"),
-    ("alloy_component::open_files", "alloy_system::open_files"),
-    ("alloy_component::ownership", "alloy_ownership"),
-    ("alloy_component::relabel", "alloy_relabel"),
-    ("alloy_component::storage", "alloy_system::storage"),
-    ("alloy_kubernetes::kubernetes", "alloy_kube_client"),
-    ("alloy_loki::tailing", "alloy_tailing"),
-    (
-        "alloy_loki::followed_files",
-        "alloy_tailing::followed_files",
-    ),
-    ("alloy_prometheus::scraping", "alloy_scraping"),
-    ("alloy_prometheus::discovery", "alloy_scraping::discovery"),
-    ("alloy_prometheus::scraper", "alloy_scraping::scraper"),
-    (
-        "alloy_otelcol::tail_sampling::desk",
-        "alloy_otelcol::tail_sampling::trace_buffer",
-    ),
-    ("alloy_delivery::custody", "alloy_delivery::endpoint_log"),
-    (
-        "alloy_component::ownership::tenures",
-        "alloy_ownership::periods",
-    ),
-];
-
-/// The modules that log and have moved into a folder of their crate: the released path, and the path of the code.
-const IN_FOLDERS: &[(&str, &str)] = &[
-    ("alloy_delivery::budget", "alloy_delivery::wal::budget"),
-    (
-        "alloy_delivery::delivery",
-        "alloy_delivery::sending::delivery",
-    ),
-    (
-        "alloy_delivery::endpoint_log",
-        "alloy_delivery::wal::endpoint_log",
-    ),
-    ("alloy_delivery::keeper", "alloy_delivery::wal::flusher"),
-    (
-        "alloy_delivery::leaving",
-        "alloy_delivery::cluster::leaving",
-    ),
-    ("alloy_delivery::logs", "alloy_delivery::cluster::logs"),
-    ("alloy_delivery::order", "alloy_delivery::cluster::order"),
-    ("alloy_delivery::otlp", "alloy_delivery::sending::otlp"),
-    (
-        "alloy_delivery::succession",
-        "alloy_delivery::wal::reassignment",
-    ),
 ];
 
 /// The level of every part of the agent, and of what else `chosen` names: paths of code, each with its level. If two paths
 /// fit, the longer one counts. A name in `chosen` also covers the modules below it.
 pub(super) fn levels<L: Copy>(default: L, chosen: &BTreeMap<String, L>) -> Vec<(String, L)> {
-    let mut levels = Vec::new();
-    for (path, code) in REEXPORTS {
-        let level = covering(chosen, path).unwrap_or(default);
-        levels.extend(code.iter().map(|code| ((*code).to_owned(), level)));
+    let mut levels = BTreeMap::new();
+    for (name, code) in NAMES {
+        for path in *code {
+            // The path of a crate covers all of it, also the modules that belong to another name.
+            let level = covering(chosen, path).or(covering(chosen, name));
+            levels.insert((*path).to_owned(), level.unwrap_or(default));
+        }
     }
     for (name, level) in chosen
         .iter()
-        .filter(|(name, _)| !REEXPORTS.iter().any(|(path, _)| path == name))
+        .filter(|(name, _)| !NAMES.iter().any(|(row, _)| row == name))
     {
         levels.extend(code_paths(name).into_iter().map(|path| (path, *level)));
-    }
-    let released: BTreeMap<String, L> = levels.into_iter().collect();
-    let mut levels = released.clone();
-    for (old, new) in MOVED {
-        // An exact name has priority, then a module above the code, then one above its released path.
-        let exact = chosen.get(*new).or(chosen.get(*old)).copied();
-        if let Some(level) = exact.or(covering(chosen, new)).or(covering(&released, old)) {
-            levels.insert((*new).to_owned(), level);
-        }
-        for (path, level) in &released {
-            if let Some(rest) = behind(path, old).filter(|rest| !rest.is_empty()) {
-                levels.entry(format!("{new}{rest}")).or_insert(*level);
-            }
-        }
-    }
-    for (path, level) in levels.clone() {
-        for (old, new) in IN_FOLDERS {
-            if let Some(rest) = behind(&path, old) {
-                levels.entry(format!("{new}{rest}")).or_insert(level);
-            }
-        }
     }
     levels.into_iter().collect()
 }
@@ -226,7 +168,7 @@ fn behind<'p>(path: &'p str, above: &str) -> Option<&'p str> {
 
 /// The paths of the code that a name means which is not in the table itself.
 fn code_paths(name: &str) -> Vec<String> {
-    let fitting = REEXPORTS
+    let fitting = NAMES
         .iter()
         .filter_map(|(path, code)| Some((path.len(), behind(name, path)?, code)));
     match fitting.max_by_key(|(length, ..)| *length) {
@@ -283,7 +225,7 @@ mod tests {
             1,
         );
         check(
-            &[("alloy_bin::outbox", 1), ("alloy_bin::outbox::order", 2)],
+            &[("alloy_bin::outbox", 1), ("alloy_bin::outbox::cluster", 2)],
             "alloy_delivery::cluster::order",
             2,
         );
@@ -306,72 +248,36 @@ mod tests {
     }
 
     #[test]
-    fn released_names_reach_code_in_other_crates() {
-        check(&[("alloy_bin::tailing", 1)], "alloy_tailing::tail", 1);
-        check(&[("alloy_loki::tailing", 1)], "alloy_tailing::tail", 1);
-        check(
-            &[("alloy_loki::tailing", 1)],
-            "alloy_tailing::followed_files",
-            0,
-        );
-        check(
-            &[("alloy_loki::tailing::pool", 1)],
-            "alloy_tailing::pool::sweep",
-            1,
-        );
-        check(
-            &[("alloy_loki::tailing::pool", 1)],
-            "alloy_tailing::tail",
-            0,
-        );
-        check(
-            &[("alloy_bin::components::loki", 1)],
-            "alloy_tailing::followed_files",
-            1,
-        );
-        check(
-            &[("alloy_bin::scraping::target", 1)],
-            "alloy_scraping::target",
-            1,
-        );
-        check(&[("alloy_bin::scraping", 1)], "alloy_scraping::scraper", 0);
-        check(
-            &[("alloy_bin::components::discovery", 1)],
-            "alloy_scraping::discovery::refreshed",
-            1,
-        );
-        check(&[("alloy_bin::graph", 1)], "alloy_system::storage", 1);
-        check(&[("alloy_bin::http_client", 1)], "alloy_http::oauth2", 1);
-        check(
-            &[("alloy_bin::kubernetes", 1)],
-            "alloy_kube_client::watcher",
-            1,
-        );
-        check(
-            &[("alloy_delivery", 1), ("alloy_delivery::custody", 2)],
-            "alloy_delivery::wal::endpoint_log",
-            2,
-        );
-        check(
-            &[("alloy_delivery", 1), ("alloy_bin::outbox::keeper", 2)],
-            "alloy_delivery::wal::flusher",
-            2,
-        );
-        check(
-            &[("alloy_delivery::keeper", 2)],
-            "alloy_delivery::wal::budget",
-            0,
-        );
-        check(
-            &[("alloy_bin::outbox::succession", 2)],
-            "alloy_delivery::wal::reassignment",
-            2,
-        );
-        // The name of the crate itself covers all of it.
+    fn each_name_of_the_manual_reaches_its_code_and_no_other() {
+        let rows = [
+            ("graph", "alloy_system::storage"),
+            ("scraping", "alloy_scraping::target"),
+            ("tailing", "alloy_tailing::tail"),
+            ("outbox", "alloy_delivery::wal::flusher"),
+            ("ownership", "alloy_ownership::member::shard"),
+            ("otlp", "alloy_otelcol::otlp::listener"),
+            ("kubernetes", "alloy_kube_client::watcher"),
+            ("server", "alloy_server::listener"),
+            ("http_client", "alloy_http::oauth2"),
+            ("components", "alloy_collector::ottl"),
+            ("components", "alloy_scraping::discovery::refreshed"),
+            ("components", "alloy_scraping::scraper"),
+            ("components", "alloy_tailing::followed_files"),
+        ];
+        for (name, _) in rows {
+            for (owner, code) in rows {
+                let chosen = format!("alloy_bin::{name}");
+                check(&[(&chosen, 1)], code, u8::from(name == owner));
+            }
+        }
+    }
+
+    #[test]
+    fn the_path_of_a_crate_covers_all_of_it() {
         check(&[("alloy_scraping", 1)], "alloy_scraping::scraper", 1);
         check(
             &[("alloy_bin::ownership", 1), ("alloy_ownership", 2)],
-            "alloy_ownership::shard",
+            "alloy_ownership::member",
             2,
         );
     }

@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use alloy_ownership::Ownership;
-use alloy_system::Flow;
-use alloy_system::internal::{Attempts, SCRAPES, SENT_ELSEWHERE};
+use alloy_system::{Attempts, Flow, SCRAPES, SENT_ELSEWHERE};
 
 use crate::live::Live;
 use crate::node::{self, Node};

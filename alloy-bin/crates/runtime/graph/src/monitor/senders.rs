@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use alloy_config::{FromValue, evaluate};
 use alloy_ownership::Ownership;
-use alloy_server::internal::Sender;
+use alloy_server::progress::Sender;
 
 use super::Pipelines;
 use crate::live::Live;

@@ -4,12 +4,10 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use alloy_component::MetricsReceiver;
-use alloy_component::internal::long_work;
+use alloy_component::{MetricsReceiver, long_work};
 use alloy_config::{FromValue, Value};
-use alloy_ownership::Ownership;
-use alloy_ownership::internal::KeyCount;
-use alloy_server::internal::Unshared;
+use alloy_ownership::{KeyCount, Ownership};
+use alloy_server::progress::Unshared;
 use alloy_system::Fault;
 use twox_hash::XxHash3_64;
 

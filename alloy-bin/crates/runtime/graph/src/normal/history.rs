@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use alloy_system::internal::Attempts;
+use alloy_system::Attempts;
 
 use super::blame::NEW_NORMAL_AFTER;
 use super::finding::{

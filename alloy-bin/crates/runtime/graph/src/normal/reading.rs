@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use alloy_system::internal::Attempts;
+use alloy_system::Attempts;
 
 /// The state of one component.
 #[derive(Debug, Clone, Default)]

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use alloy_system::internal::Attempts;
+use alloy_system::Attempts;
 
 use super::Measure;
 use super::blame::{Blame, Reload};

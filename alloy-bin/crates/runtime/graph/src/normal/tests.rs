@@ -1,7 +1,6 @@
 //! Tests of the comparison, with one component whose counts the test writes.
 
-use alloy_system::Severity;
-use alloy_system::internal::Attempts;
+use alloy_system::{Attempts, Severity};
 
 use super::*;
 

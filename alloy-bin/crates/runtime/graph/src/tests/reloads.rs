@@ -205,10 +205,14 @@ async fn the_hash_is_that_of_the_file_and_of_what_runs() {
 #[tokio::test]
 async fn a_component_that_is_gone_owns_nothing() {
     let flags = ClusterFlags::default();
-    let ownership = ownership::start(&flags, "host", ([127, 0, 0, 1], 1).into())
-        .await
-        .unwrap()
-        .ownership;
+    let ownership = alloy_ownership::start(alloy_ownership::StartOptions::new(
+        &flags,
+        "host",
+        ([127, 0, 0, 1], 1).into(),
+    ))
+    .await
+    .unwrap()
+    .ownership;
     let shard = ownership.shard("prometheus.scrape.a", Default::default());
     shard.set_keys(vec![(1, "one".to_owned())]);
     assert_eq!(ownership.list(&Default::default()).len(), 1);

@@ -96,7 +96,6 @@ impl AwsOptions {
     }
 
     /// Reads the arguments of `otelcol.auth.sigv4`. [`AwsOptions::for_host`] completes them.
-    #[doc(hidden)]
     pub fn otel(body: &mut Body<'_>) -> Self {
         let role = body.block_or_empty("assume_role", |body| {
             let (session, region) = (text(body, "session_name"), text(body, "sts_region"));
@@ -119,7 +118,6 @@ impl AwsOptions {
     }
 
     /// Takes a missing service or region from the name of a host of AWS.
-    #[doc(hidden)]
     pub fn for_host(mut self, host: &str) -> anyhow::Result<Self> {
         const SERVICES: [(&str, &str); 4] = [
             ("aps-workspaces", "aps"),

@@ -7,10 +7,9 @@ use super::google::Google;
 use super::servers::Servers;
 use crate::options::HttpClientOptions;
 use alloy_config::Body;
-use alloy_system::internal::BoxFuture;
+use alloy_system::BoxFuture;
 
 /// The way to get tokens, and their scope.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq)]
 pub struct Identity(Provider);
 
@@ -66,14 +65,12 @@ impl Identity {
 
 impl HttpClientOptions {
     /// Sends the tokens of an identity instead of other credentials.
-    #[doc(hidden)]
     pub fn with_identity(mut self, identity: Identity) -> Self {
         self.identity = Some(Box::new(identity));
         self
     }
 
     /// Uses the proxy of the environment unless one is configured, as the libraries of the clouds do.
-    #[doc(hidden)]
     pub fn or_proxy_of_environment(mut self) -> Self {
         self.connection.proxy.from_environment = self.connection.proxy.url.is_none();
         self

@@ -15,6 +15,5 @@ mod google;
 mod identity;
 mod servers;
 
-#[doc(hidden)]
 pub use identity::Identity;
 pub(super) use servers::Servers;

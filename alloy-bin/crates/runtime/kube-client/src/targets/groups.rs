@@ -12,10 +12,9 @@ use super::labels::Labels;
 use super::sources::Sources;
 use crate::store::ChangedKeys;
 use alloy_component::SharedTarget;
-use alloy_component::internal::{Pairs, Texts};
+use alloy_config::{Pairs, Texts};
 
 /// The targets of a role, grouped by the keys of its objects. A target whose labels stay remains the same object.
-#[doc(hidden)]
 pub struct TargetGroups {
     sources: Arc<Sources>,
     changed: Arc<ChangedKeys>,
@@ -28,7 +27,6 @@ pub struct TargetGroups {
 
 /// The result of an update.
 #[derive(Default)]
-#[doc(hidden)]
 pub struct GroupChanges {
     /// The keys of the groups that were made again or removed.
     pub keys: BTreeSet<Arc<str>>,
@@ -51,7 +49,6 @@ struct Origin {
 }
 
 /// Returns the namespace in the key of a group, or an empty string for a node.
-#[doc(hidden)]
 pub fn namespace_of(key: &str) -> &str {
     key.split_once('/').map_or("", |(namespace, _)| namespace)
 }

@@ -13,7 +13,6 @@
 //! | `packed_pod.rs` | the compact form of a pod |
 //! | `pod_list.rs` | the targets of the pods that a kubelet lists |
 //! | `labels.rs` | building the labels of a target |
-//! | `released.rs` | released functions that return whole lists of targets |
 
 mod arguments;
 mod discovered;
@@ -24,16 +23,13 @@ mod labels;
 mod objects;
 mod packed_pod;
 mod pod_list;
-mod released;
 mod roles;
 mod sources;
 mod wanted;
 
-#[doc(hidden)]
 pub use groups::{GroupChanges, TargetGroups, namespace_of};
 pub use labels::sanitized;
 pub use objects::{Container, ContainerStatus, Namespace, Node, Pod, PodSpec, PodStatus};
-#[doc(hidden)]
 pub use pod_list::targets_of_pod_list;
 pub use sources::{Sources, Stores};
 pub use wanted::{Attach, Namespaces, Role, Selector, Wanted};

@@ -18,7 +18,6 @@ struct PodList {
 }
 
 /// Returns the targets of the role `pod` in these namespaces, or in all if there are none.
-#[doc(hidden)]
 pub fn targets_of_pod_list(json: &[u8], namespaces: &[String]) -> serde_json::Result<Vec<Target>> {
     let mut targets = Vec::new();
     for pod in serde_json::from_slice::<PodList>(json)?.items {

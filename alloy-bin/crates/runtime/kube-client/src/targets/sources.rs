@@ -2,7 +2,6 @@
 //! and how they are found.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use super::discovered::Subject;
 use super::objects::{EndpointSlice, Endpoints, Ingress, Namespace, Node, Pod, Service};
@@ -22,7 +21,6 @@ pub struct Sources {
     pub api: Arc<Api>,
     /// The configuration of the wanted targets.
     pub wanted: Arc<Wanted>,
-    pub(super) number: u64,
     /// The pods.
     pub pods: Stores<Pod>,
     /// The nodes.
@@ -54,7 +52,6 @@ enum Answer {
 impl Sources {
     /// Starts to watch the objects that are not watched yet. `id` is the ID of the component.
     pub fn new(wanted: &Arc<Wanted>, id: &str) -> anyhow::Result<Self> {
-        static NUMBERS: AtomicU64 = AtomicU64::new(1);
         let api = Api::shared(&wanted.access)?;
         let node = std::env::var(NODE)
             .ok()
@@ -85,7 +82,6 @@ impl Sources {
             },
             api: api.clone(),
             wanted: wanted.clone(),
-            number: NUMBERS.fetch_add(1, Relaxed),
         })
     }
 
@@ -128,7 +124,6 @@ impl Sources {
     }
 
     /// Returns true if the server has listed or refused all objects, as in [`Store::has_answered`].
-    #[doc(hidden)]
     pub fn have_answered(&self) -> bool {
         !self.answers().concat().contains(&Answer::Awaited) && self.have_tried_zones()
     }
@@ -167,7 +162,6 @@ impl Sources {
     }
 
     /// Returns true if some kind of object that targets need cannot be watched in any of its namespaces.
-    #[doc(hidden)]
     pub fn fail_altogether(&self) -> bool {
         self.pods.all_fail()
             || self.nodes.all_fail()
@@ -359,9 +353,5 @@ impl<T: Object> Stores<T> {
 
     fn all_fail(&self) -> bool {
         self.are_watched() && self.0.iter().all(|store| store.trouble().is_some())
-    }
-
-    pub(super) fn generation(&self) -> u64 {
-        self.0.iter().map(|store| store.generation()).sum()
     }
 }

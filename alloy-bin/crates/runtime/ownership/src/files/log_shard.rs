@@ -258,7 +258,6 @@ impl LogShard {
     }
 
     /// Does the same as [`Shard::update_keys`], for logs whose keys do not depend on labels.
-    #[doc(hidden)]
     pub fn update_keys(&self, changes: KeyChanges) {
         if let Some(clustered) = &self.clustered {
             let mut targets = lock(&clustered.targets);

@@ -194,7 +194,6 @@ impl Ownership {
 
     /// Returns true if the problem is only that a node without the key has tried to join. That node is no member, and this
     /// one has not tried to reach it.
-    #[doc(hidden)]
     pub fn is_refused_stranger(&self, problem: &Problem) -> bool {
         let is_sought = self.member().network().is_some_and(|peers| {
             let mut sought = peers.cluster.refused_by().into_iter();

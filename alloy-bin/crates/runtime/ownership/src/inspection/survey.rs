@@ -12,7 +12,6 @@ use crate::member::sharing::Sharing;
 use crate::service::Ownership;
 
 /// The keys of one component in the whole cluster.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KeyCount {
     /// The number of keys.
@@ -25,7 +24,6 @@ pub struct KeyCount {
 
 impl Ownership {
     /// Returns the components that have keys, or can have some.
-    #[doc(hidden)]
     pub fn key_counts(&self) -> BTreeMap<Arc<str>, KeyCount> {
         let mut counts = BTreeMap::new();
         for core in self.shards().all() {
@@ -40,7 +38,6 @@ impl Ownership {
     }
 
     /// Returns the lowest keys of a component with their names.
-    #[doc(hidden)]
     pub fn key_names(&self, component: &str, most: usize) -> Vec<(u64, Arc<str>)> {
         let Some(core) = self.shards().find(component) else {
             return Vec::new();
@@ -51,21 +48,18 @@ impl Ownership {
     }
 
     /// Returns the name of a key.
-    #[doc(hidden)]
     pub fn key_name(&self, component: &str, key: u64) -> Option<Arc<str>> {
         let core = self.shards().find(component)?;
         core.lock().names.get(&key).cloned()
     }
 
     /// Returns the labels of a target; `None` for files.
-    #[doc(hidden)]
     pub fn key_labels(&self, component: &str, key: u64) -> Option<Vec<(String, String)>> {
         let core = self.shards().find(component)?;
         core.labels.get()?(key)
     }
 
     /// Returns the targets that this member scrapes, each with its samples if the last scrape has succeeded.
-    #[doc(hidden)]
     pub fn target_sizes(&self, component: &str) -> Vec<(u64, Option<u64>)> {
         let Some(core) = self.shards().find(component) else {
             return Vec::new();
@@ -79,7 +73,6 @@ impl Ownership {
     }
 
     /// Scrapes a target once from this member, whoever owns it.
-    #[doc(hidden)]
     pub async fn preview(&self, component: &str, key: u64) -> Result<Previewed, String> {
         let core = self.shards().find(component);
         let scrape = core.and_then(|core| Some(core.preview.get()?(key)));
@@ -87,7 +80,6 @@ impl Ownership {
     }
 
     /// Adds an event of this member to the latest changes.
-    #[doc(hidden)]
     pub fn note_change(&self, level: &'static str, what: &'static str, detail: String) {
         self.member().history().keep(Change {
             time: format!("{:.3}", jiff::Timestamp::now()),

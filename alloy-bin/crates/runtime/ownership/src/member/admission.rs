@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use alloy_cluster::{ClusterEvent, Member, NodeName, Phase, View};
@@ -30,8 +30,8 @@ pub(crate) struct Admission {
     member: Arc<LocalMember>,
     /// Notified when this member is ready for its share, but has to wait for a number of members.
     waits: Notify,
-    /// The number of members with which a new cluster begins.
-    size: OnceLock<usize>,
+    /// The number of members with which a new cluster begins, if this member waits for them.
+    size: Option<usize>,
     /// The incarnations of the other members that are ready.
     ready: Mutex<BTreeMap<NodeName, u64>>,
     /// True once any member has been active.
@@ -43,11 +43,13 @@ pub(crate) struct Admission {
 }
 
 impl Admission {
-    pub(crate) fn new(member: Arc<LocalMember>) -> Self {
+    pub(crate) fn new(member: Arc<LocalMember>, size: usize) -> Self {
+        // `--cluster.wait-for-size` has priority.
+        let waits = size > 1 && member.network().is_some_and(|peers| peers.wanted == 0);
         Admission {
             member,
             waits: Notify::new(),
-            size: OnceLock::new(),
+            size: waits.then_some(size),
             ready: Mutex::default(),
             has_run: AtomicBool::new(false),
             begun: Notify::new(),
@@ -91,17 +93,10 @@ impl Admission {
         }
     }
 
-    /// See [`Ownership::set_initial_size`](crate::Ownership::set_initial_size).
-    pub(crate) fn set_initial_size(&self, size: usize) {
-        if size > 1 && self.member.network().is_some_and(|peers| peers.wanted == 0) {
-            let _ = self.size.set(size);
-        }
-    }
-
     /// Returns the numbers of ready and of wanted members, while the cluster has never run.
     pub(crate) fn founders(&self) -> Option<(usize, usize)> {
         let view = self.member.view();
-        let size = *self.size.get()?;
+        let size = self.size?;
         if self.has_run.load(Ordering::Relaxed) || is_running(&view) {
             return None;
         }

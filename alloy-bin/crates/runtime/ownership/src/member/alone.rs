@@ -7,7 +7,6 @@
 //! | starts again | the members of its last view (`last_view.rs`) | the same | [`Shard::expect_saved_states`](crate::Shard::expect_saved_states) |
 //! | runs | the members of its view | the membership protocol | [`waits_for_contact`](crate::intents::fence::waits_for_contact) |
 
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use alloy_cluster::membership::Contact;
@@ -44,7 +43,7 @@ pub(crate) async fn wait_while_alone(member: &LocalMember, shards: &Shards) {
 /// Returns the time for which a newcomer still waits for a first member. It is zero if the member expects nobody.
 pub(crate) fn patience_alone(member: &LocalMember) -> Duration {
     let alone = member.network().filter(|peers| {
-        peers.is_newcomer.load(Ordering::Relaxed)
+        peers.is_newcomer
             && peers.cluster.expects_members()
             && peers.cluster.lease().contact(Instant::now()) == Contact::Starting
     });

@@ -9,7 +9,6 @@ use super::shard::Keeper;
 use crate::lock::lock;
 
 /// The result of the latest work on a key.
-#[doc(hidden)]
 pub struct FinishedWork {
     /// The key.
     pub key: u64,
@@ -25,7 +24,6 @@ pub struct FinishedWork {
 
 impl Keeper {
     /// Updates the states, the costs and the facts of keys that run here.
-    #[doc(hidden)]
     pub fn note_finished(&self, all: Vec<FinishedWork>) {
         let (now, has_cluster) = (Instant::now(), self.core.cluster.get().is_some());
         self.update_states(|handover| {

@@ -9,7 +9,7 @@ use anyhow::{Context, bail};
 use clap::{Args, ValueEnum};
 
 use alloy_cluster::timeouts::NEVER;
-use alloy_config::parse_duration;
+use alloy_go_compat::duration::parse_duration;
 
 /// Flags of the cluster. Each has its environment variable, which the flag goes before.
 #[derive(Debug, Clone, Args)]

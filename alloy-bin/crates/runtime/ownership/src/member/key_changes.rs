@@ -5,7 +5,6 @@ use std::sync::Arc;
 use super::shard::Shard;
 
 /// The keys that join or leave a component in one step.
-#[doc(hidden)]
 #[derive(Default)]
 pub struct KeyChanges {
     pub(crate) added: Vec<(u64, Option<Arc<str>>)>,
@@ -29,27 +28,23 @@ impl KeyChanges {
 
 impl Shard {
     /// Sets whether the balancer has to leave the keys of each affinity together.
-    #[doc(hidden)]
     pub fn keep_affinities(&self, keeps: bool) {
         self.core.lock().handover.keeps_affinities = keeps;
     }
 
     /// See [`Handover::set_affinities`](alloy_cluster::Handover::set_affinities).
-    #[doc(hidden)]
     pub fn set_affinities(&self, affinities: &[(u64, Option<u64>)]) {
         self.core
             .change(|handover, now| handover.set_affinities(now, affinities));
     }
 
     /// See [`Handover::set_grouping`](alloy_cluster::Handover::set_grouping).
-    #[doc(hidden)]
     pub fn set_grouping(&self, setting: u64, affinities: &[(u64, Option<u64>)]) {
         self.core
             .change(|handover, now| handover.set_grouping(now, setting, affinities));
     }
 
     /// Changes the keys of the component in the whole cluster, whoever owns them.
-    #[doc(hidden)]
     pub fn update_keys(&self, changes: KeyChanges) {
         let KeyChanges {
             added,

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use alloy_cluster::membership::Hint;
 use alloy_cluster::{Membership, NodeName};
-use alloy_system::internal::storage_watch::checked_in;
+use alloy_system::storage_watch::checked_in;
 use alloy_system::{finished, spawn_blocking, storage};
 
 /// The time for which saved waits count. Kubernetes waits up to 5 minutes before it restarts a container.

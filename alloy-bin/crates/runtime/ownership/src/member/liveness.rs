@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use alloy_cluster::network::Pulse;
-use alloy_system::internal::storage_watch;
+use alloy_system::storage_watch;
 
 use super::flags::ClusterFlags;
 

@@ -1,7 +1,6 @@
 //! The load of the members, and what this member's keys cost. The balancer itself is part of the library's `HandoverDriver`.
 
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use alloy_cluster::ownership::MemberLoad;
@@ -12,19 +11,21 @@ use crate::lock::lock;
 /// The bytes of lines or profiles that count as one sample. Both take about a microsecond of CPU time.
 const BYTES_PER_SAMPLE: f64 = 200.0;
 
-#[derive(Default)]
 pub(crate) struct Loads {
-    is_off: AtomicBool,
+    is_balancing: bool,
     members: Mutex<Vec<MemberLoad>>,
 }
 
 impl Loads {
-    pub(crate) fn stop_balancing(&self) {
-        self.is_off.store(true, Ordering::Relaxed);
+    pub(crate) fn new(is_balancing: bool) -> Self {
+        Loads {
+            is_balancing,
+            members: Mutex::default(),
+        }
     }
 
     pub(crate) fn is_balancing(&self) -> bool {
-        !self.is_off.load(Ordering::Relaxed)
+        self.is_balancing
     }
 
     pub(crate) fn members(&self) -> Vec<MemberLoad> {

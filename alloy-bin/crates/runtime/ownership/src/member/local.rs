@@ -25,7 +25,7 @@ pub(crate) struct LocalMember {
     questions: Questions<(NodeName, Bytes)>,
     leaving: Leaving,
     is_handing_over: AtomicBool,
-    is_handover_only: AtomicBool,
+    is_handover_only: bool,
     /// The reason why this node has stopped working on keys, if it has.
     withdrawn: OnceLock<String>,
     /// Cancelled when that reason is set.
@@ -41,7 +41,7 @@ pub(crate) struct Peers {
     /// The time of that start.
     pub(crate) started: Instant,
     /// True if the volume was new then.
-    pub(crate) is_newcomer: AtomicBool,
+    pub(crate) is_newcomer: bool,
     /// The number of members that must exist before this node takes its share.
     pub(crate) wanted: usize,
     /// The longest time to wait for them, if a flag sets it.
@@ -49,7 +49,11 @@ pub(crate) struct Peers {
 }
 
 impl LocalMember {
-    pub(crate) fn new(membership: Arc<dyn Membership>, peers: Option<Peers>) -> Self {
+    pub(crate) fn new(
+        membership: Arc<dyn Membership>,
+        peers: Option<Peers>,
+        is_handover_only: bool,
+    ) -> Self {
         LocalMember {
             membership,
             peers,
@@ -57,7 +61,7 @@ impl LocalMember {
             questions: Questions::new(),
             leaving: Leaving::default(),
             is_handing_over: AtomicBool::new(false),
-            is_handover_only: AtomicBool::new(false),
+            is_handover_only,
             withdrawn: OnceLock::new(),
             withdrawal: CancellationToken::new(),
         }
@@ -109,12 +113,8 @@ impl LocalMember {
         }
     }
 
-    pub(crate) fn set_handover_only(&self) {
-        self.is_handover_only.store(true, Ordering::Relaxed);
-    }
-
     pub(crate) fn is_handover_only(&self) -> bool {
-        self.is_handover_only.load(Ordering::Relaxed)
+        self.is_handover_only
     }
 
     /// Keeps this node from becoming active again.

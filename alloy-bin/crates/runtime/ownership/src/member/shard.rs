@@ -11,7 +11,7 @@ use alloy_cluster::membership::{Hint, Lease};
 use alloy_cluster::network::Incoming;
 use alloy_cluster::{Cluster, Event, Handover, Membership as _, NodeName, View};
 use alloy_formats::telemetry::SampleBatch;
-use alloy_system::internal::BoxFuture;
+use alloy_system::BoxFuture;
 use bytes::Bytes;
 use tokio::sync::{Notify, mpsc};
 
@@ -69,11 +69,9 @@ pub type LabelsOf = dyn Fn(u64) -> Option<Vec<(String, String)>> + Send + Sync;
 pub type Answerer = dyn Fn(&[u8]) -> Vec<u8> + Send + Sync;
 
 /// Scrapes the target with a key once, without passing its samples on.
-#[doc(hidden)]
 pub type Preview = dyn Fn(u64) -> BoxFuture<'static, Result<Previewed, String>> + Send + Sync;
 
 /// The samples of a page, and the series that its component would send if that has sums.
-#[doc(hidden)]
 pub type Previewed = (SampleBatch, Option<SampleBatch>);
 
 /// The keys of one component. When the shard is dropped, the agent stops managing these keys.
@@ -343,7 +341,6 @@ impl Shard {
     }
 
     /// Lets a key go on from the later state when it has run on two members. The function reads a state's time.
-    #[doc(hidden)]
     pub fn prefer_later_states(&self, time_of: fn(&[u8]) -> Option<i64>) {
         self.core.lock().handover.prefer_later_states(time_of);
     }
@@ -378,7 +375,6 @@ impl Shard {
     }
 
     /// Sets the function for [`Ownership::preview`]. Only the first call counts.
-    #[doc(hidden)]
     pub fn set_preview(&self, preview: Box<Preview>) {
         let _ = self.core.preview.set(preview);
     }
@@ -479,7 +475,6 @@ impl Keeper {
 
     /// Returns the first member other than this one among the key's successor and owner. It gets the copies of the state
     /// while the key runs here.
-    #[doc(hidden)]
     pub fn replica_holder(&self, key: u64) -> Option<String> {
         let me = self.core.cluster.get()?.0.me().clone();
         let status = self.core.lock().handover.status(key)?;
@@ -490,14 +485,12 @@ impl Keeper {
     }
 
     /// Returns the key's owner in this member's view.
-    #[doc(hidden)]
     pub fn owner(&self, key: u64) -> Option<String> {
         let owner = self.core.lock().handover.status(key)?.owner?;
         Some(owner.to_string())
     }
 
     /// Returns true if this member is the key's owner or successor.
-    #[doc(hidden)]
     pub fn may_inherit(&self, key: u64) -> bool {
         let me = self
             .core
@@ -509,14 +502,12 @@ impl Keeper {
     }
 
     /// Returns what this member does for a key, and the version of the newest state that it knows.
-    #[doc(hidden)]
     pub fn activity(&self, key: u64) -> Option<(Activity, Option<Version>)> {
         let status = self.core.lock().handover.status(key)?;
         Some((status.activity, status.version))
     }
 
     /// Returns the newest state of a key that this member knows. It may be the copy of another member's state.
-    #[doc(hidden)]
     pub fn state(&self, key: u64) -> Option<Bytes> {
         let (_, state) = self.core.lock().handover.state(key)?;
         Some(state)

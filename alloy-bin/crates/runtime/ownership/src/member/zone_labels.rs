@@ -15,7 +15,6 @@ impl ZoneLabels {
     }
 
     /// Returns the digest of these labels and of those in `group_by`. IMPORTANT: members compare it.
-    #[doc(hidden)]
     pub fn setting(&self, group_by: &[String]) -> u64 {
         Key::of(format!("{}\n{}", self.0.join(","), group_by.join(",")))
     }

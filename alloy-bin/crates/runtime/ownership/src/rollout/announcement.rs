@@ -21,7 +21,6 @@ const REASON_BYTES_MAX: usize = 340;
 const WORK_DIGITS: usize = 17;
 
 /// The progress of a member with one version of the configuration.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Stage {
     /// The member has read the version, and still observes the accepted one.
@@ -77,7 +76,6 @@ impl Stage {
 }
 
 /// A member's part in the rollout of one version.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Status {
     /// The progress.

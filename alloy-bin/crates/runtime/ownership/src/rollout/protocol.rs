@@ -30,7 +30,6 @@ const PROVISIONAL_TIME: Duration = Duration::from_secs(900);
 type Member = (String, Status);
 
 /// The result of a trial on one member.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
     /// The trial has found no fault.
@@ -42,7 +41,6 @@ pub enum Verdict {
 }
 
 /// The members that load a version at the beginning of its trial.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Beginning {
     /// One member tries first.
@@ -52,7 +50,6 @@ pub enum Beginning {
 }
 
 /// One member's part in rollouts.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct Rollout {
     me: String,

@@ -7,7 +7,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::{LOOPBACK, PATIENCE, flags};
-use crate::{ClusterFlags, Joined, OwnPositions, Sharing, Turn, start};
+use crate::{ClusterFlags, Joined, OwnPositions, Sharing, StartOptions, Turn, start};
 
 use alloy_formats::telemetry::Labels;
 
@@ -23,12 +23,13 @@ async fn targets_wait_for_the_isolation_time_and_files_until_nobody_is_expected(
         ..flags()
     };
     let began = Instant::now();
+    let options = StartOptions {
+        is_newcomer: true,
+        ..StartOptions::new(&flags, "host", LOOPBACK.into())
+    };
     let Joined {
-        ownership,
-        mut member,
-        ..
-    } = start(&flags, "host", LOOPBACK.into()).await.unwrap();
-    member.set_newcomer();
+        ownership, member, ..
+    } = start(options).await.unwrap();
     tokio::spawn(member.run(stop.clone()));
     let targets = ownership.shard("targets", Sharing::Clustered);
     targets.set_keys(vec![(1, "target")]);

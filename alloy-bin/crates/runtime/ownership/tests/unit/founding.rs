@@ -4,9 +4,7 @@ use super::pauses::{KEYS, Working, eventually, shared};
 use super::*;
 
 async fn one_of_three(name: &str, flags: ClusterFlags) -> Working {
-    let member = Working::start(name, flags).await;
-    member.ownership.set_initial_size(3);
-    member
+    Working::start_as_one_of(3, name, flags).await
 }
 
 #[tokio::test]

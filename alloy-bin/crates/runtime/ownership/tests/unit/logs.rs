@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
 use super::{LOOPBACK, PATIENCE, clustered, flags, joining};
-use crate::{ClusterFlags, Inherited, Joined, OwnPositions, Sharing, Turn, start};
+use crate::{ClusterFlags, Inherited, Joined, OwnPositions, Sharing, StartOptions, Turn, start};
 use alloy_formats::telemetry::Labels;
 
 #[tokio::test]
@@ -22,7 +22,9 @@ async fn a_member_that_leaves_tells_its_positions_after_its_component_has_ended(
         ownership: leaving,
         member,
         ..
-    } = start(&flags, "host", LOOPBACK.into()).await.unwrap();
+    } = start(StartOptions::new(&flags, "host", LOOPBACK.into()))
+        .await
+        .unwrap();
     tokio::spawn(member.run(stop.clone()));
     let mut ended = leaving.shard_of_logs("files", Sharing::Clustered, folders[0].path());
     let mut positions = OwnPositions::default();

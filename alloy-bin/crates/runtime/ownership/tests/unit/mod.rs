@@ -27,9 +27,13 @@ fn flags() -> ClusterFlags {
 }
 
 async fn solo() -> Joined {
-    start(&flags(), "host", ([127, 0, 0, 1], 4711).into())
-        .await
-        .unwrap()
+    start(StartOptions::new(
+        &flags(),
+        "host",
+        ([127, 0, 0, 1], 4711).into(),
+    ))
+    .await
+    .unwrap()
 }
 
 fn keys(keys: std::ops::Range<u64>) -> Vec<(u64, String)> {
@@ -225,7 +229,12 @@ async fn an_address_to_advertise_must_be_one() {
             advertise_address: address.to_owned(),
             ..flags()
         };
-        let joined = start(&flags, "host", ([127, 0, 0, 1], 4711).into()).await;
+        let joined = start(StartOptions::new(
+            &flags,
+            "host",
+            ([127, 0, 0, 1], 4711).into(),
+        ))
+        .await;
         joined
             .map(|joined| joined.ownership.peers()[0].address.clone())
             .map_err(|error| error.to_string())
@@ -257,7 +266,9 @@ async fn clustered(name: &str, flags: ClusterFlags, stop: &CancellationToken) ->
         ownership,
         mut member,
         ..
-    } = start(&flags, "host", LOOPBACK.into()).await.unwrap();
+    } = start(StartOptions::new(&flags, "host", LOOPBACK.into()))
+        .await
+        .unwrap();
     if let Some(network) = &mut member.network {
         network.keys.look_interval = Duration::from_millis(10);
     }
@@ -271,15 +282,25 @@ async fn a_member_does_not_balance_with_a_backlog_or_if_that_is_turned_off() {
     let (stop, folder) = (CancellationToken::new(), tempfile::tempdir().unwrap());
     let member = clustered("one", flags(), &stop).await;
     let destination = member
-        .destination("store", folder.path().to_owned())
+        .endpoint_destination("sink", &["store"], folder.path(), folder.path())
         .unwrap();
+    let set_backlog = |backlog: Backlog| {
+        destination
+            .change(&mut |dispatcher, now| dispatcher.backlogs_mut().set_own(now, backlog.clone()));
+    };
     assert!(Driven(&member).may_balance());
-    destination.set_backlog(Backlog::new([(7, 1)], 1, 0));
+    set_backlog(Backlog::new([(7, 1)], 1, 0));
     assert!(!Driven(&member).may_balance());
-    destination.set_backlog(Backlog::default());
+    set_backlog(Backlog::default());
     assert!(Driven(&member).may_balance());
-    member.stop_balancing();
-    assert!(!Driven(&member).may_balance());
+    for is_balancing in [true, false] {
+        let options = StartOptions {
+            is_balancing,
+            ..StartOptions::new(&flags(), "host", LOOPBACK.into())
+        };
+        let member = start(options).await.unwrap().ownership;
+        assert_eq!(Driven(&member).may_balance(), is_balancing);
+    }
 }
 
 fn joining(other: &Ownership) -> ClusterFlags {
@@ -489,7 +510,7 @@ async fn flags_that_cannot_be_are_refused_before_anything_is_bound() {
         change(&mut flags);
         format!(
             "{:#}",
-            start(&flags, "host", LOOPBACK.into())
+            start(StartOptions::new(&flags, "host", LOOPBACK.into()))
                 .await
                 .err()
                 .expect("it is refused")

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Instant;
 
-use alloy_system::internal::OwnThread;
+use alloy_system::OwnThread;
 use tokio::time::sleep;
 
 use super::*;
@@ -22,6 +22,15 @@ pub(super) struct Working {
 impl Working {
     /// Starts a member that is not activated yet. Its timing tolerates a loaded machine.
     pub(super) async fn start(name: &str, flags: ClusterFlags) -> Self {
+        Working::start_as_one_of(1, name, flags).await
+    }
+
+    /// Starts such a member of a new cluster that begins with `initial_size` members.
+    pub(super) async fn start_as_one_of(
+        initial_size: usize,
+        name: &str,
+        flags: ClusterFlags,
+    ) -> Self {
         let flags = ClusterFlags {
             enabled: true,
             node_name: Some(name.to_owned()),
@@ -29,7 +38,11 @@ impl Working {
             timing: Profile::Wan,
             ..flags
         };
-        let joined = start(&flags, "host", LOOPBACK.into()).await.unwrap();
+        let options = StartOptions {
+            initial_size,
+            ..StartOptions::new(&flags, "host", LOOPBACK.into())
+        };
+        let joined = start(options).await.unwrap();
         let shard = joined.ownership.shard("component", Sharing::Clustered);
         shard.set_keys(keys(0..KEYS as u64));
         let working = Working {

@@ -118,7 +118,7 @@ async fn look_with(resolver: anyhow::Result<TokioResolver>, arguments: &Arc<Argu
             looked.extend(running.join_next().await.and_then(Result::ok));
         }
         let (resolver, arguments, name) = (resolver.clone(), arguments.clone(), name.clone());
-        running.spawn(alloy_component::inherit(async move {
+        running.spawn(alloy_system::inherit(async move {
             let outcome = lookup(&resolver, &arguments, &name).await;
             (name, outcome)
         }));

@@ -9,8 +9,7 @@ use bytes::Bytes;
 
 use super::groups::{self, BYTES_MAX, Format};
 use super::{KeptClient, Listing, Looked, Outcome};
-use alloy_component::Target;
-use alloy_component::internal::long_work;
+use alloy_component::{Target, long_work};
 use alloy_config::{Body, Decode, ShownUrl};
 use alloy_http::{HttpClient, HttpClientOptions, checked_url, read};
 

@@ -7,8 +7,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::pauses::Pauses;
 use super::refreshed::{Discover, Looked, Outcome};
-use alloy_component::internal::{long_work, replace_targets};
-use alloy_component::{SharedTarget, Target};
+use alloy_component::{SharedTarget, Target, long_work, replace_targets};
 
 /// A list of targets, which is kept up to date as long as this value exists.
 pub struct Listing {
@@ -64,7 +63,7 @@ impl Listing {
                 pauses.wait(pause).await;
             }
         };
-        alloy_component::spawn(alloy_component::essential(async move {
+        alloy_system::spawn(alloy_system::essential(async move {
             stopped.run_until_cancelled(polling).await.unwrap_or(())
         }));
         Listing {
@@ -80,7 +79,6 @@ impl Listing {
     }
 
     /// Does the same as [`Listing::targets`]. A target that stays is the same object each time.
-    #[doc(hidden)]
     pub fn shared_targets(&self) -> Option<Vec<SharedTarget>> {
         let contents = lock(&self.contents);
         let all = contents
@@ -107,7 +105,6 @@ impl Listing {
     }
 
     /// Returns true if a place cannot be read. The others may be parts of the same server's answer, and as outdated.
-    #[doc(hidden)]
     pub fn fails_altogether(&self) -> bool {
         let places = &lock(&self.contents).places;
         places.values().any(|(_, trouble)| trouble.is_some())

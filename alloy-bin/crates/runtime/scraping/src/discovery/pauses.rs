@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{Looked, Outcome};
-use alloy_system::internal::Retry;
+use alloy_system::Retry;
 
 /// The pauses of one discovery.
 #[derive(Default)]
@@ -78,8 +78,7 @@ mod tests {
             [(100, 300, 101), (900, 300, 300), (u64::MAX, 9000, 3601)]
         {
             let mut pauses = Pauses::default();
-            let look =
-                async { alloy_system::internal::note_asked_pause(Duration::from_secs(asked_s)) };
+            let look = async { alloy_system::note_asked_pause(Duration::from_secs(asked_s)) };
             pauses.attempt(Box::pin(look)).await;
             pauses.handle_look(&Looked::from([(
                 "a".to_owned(),

@@ -11,9 +11,9 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::pauses::Pauses;
-use alloy_component::internal::{TargetList, long_work, replace_targets};
 use alloy_component::{
-    Component, Context, ExportType, Exports, Health, SharedTarget, Target, export,
+    Component, Context, ExportType, Exports, Health, SharedTarget, Target, TargetList, export,
+    long_work, replace_targets,
 };
 use alloy_config::{Decode, Value};
 use alloy_formats::telemetry::{Histogram, Page, write_metrics};
@@ -31,7 +31,6 @@ pub trait Discover: Default + Send + Sync + 'static {
 
     /// True if each place is read by itself, as a file is. Otherwise they are parts of one server's answer, and a part that has
     /// not failed may still be out of date.
-    #[doc(hidden)]
     const HAS_SEPARATE_PLACES: bool = false;
 
     /// The arguments of the block.
@@ -50,7 +49,6 @@ pub trait Discover: Default + Send + Sync + 'static {
     async fn look(&self, arguments: &Arc<Self::Arguments>) -> Looked;
 
     /// Waits until the next look is due. A discovery that is told of changes returns early.
-    #[doc(hidden)]
     async fn pause(&self, arguments: &Self::Arguments) {
         tokio::time::sleep(Self::interval(arguments)).await;
     }
@@ -275,14 +273,19 @@ impl Results {
 
 #[cfg(test)]
 mod tests {
-    use alloy_component::{Removal, ownership};
+    use alloy_component::Removal;
 
     use super::*;
 
     /// Checks the health after a first look in which these places are good or bad.
     async fn check(has_separate_places: bool, are_good: &[bool], fails_altogether: bool) {
-        let flags = ownership::ClusterFlags::default();
-        let joined = ownership::start(&flags, "host", ([127, 0, 0, 1], 4711).into()).await;
+        let flags = alloy_ownership::ClusterFlags::default();
+        let joined = alloy_ownership::start(alloy_ownership::StartOptions::new(
+            &flags,
+            "host",
+            ([127, 0, 0, 1], 4711).into(),
+        ))
+        .await;
         let mut results = Results::new(Context {
             id: "id".into(),
             storage: "unused".into(),

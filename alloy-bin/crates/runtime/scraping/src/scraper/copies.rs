@@ -35,7 +35,7 @@ use crate::target::{TakenSlot, markers_of_copy};
 use crate::{Slots, now_ms};
 use alloy_component::Context;
 use alloy_ownership::{Keeper, Recipient, Relay, Route, Undelivered};
-use alloy_system::internal::Ticks;
+use alloy_system::Ticks;
 
 /// The interval at which copies are sent, and at which those of failed members are looked for.
 const TICK: Duration = Duration::from_secs(1);

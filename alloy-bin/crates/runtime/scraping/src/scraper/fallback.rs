@@ -97,7 +97,7 @@ impl<'a> Fallback<'a> {
                 continue;
             };
             let (settings, fetcher) = (way.settings.clone(), way.fetcher.clone());
-            self.tries.spawn(alloy_component::inherit(async move {
+            self.tries.spawn(alloy_system::inherit(async move {
                 (key, crate::can_scrape(spec, settings, fetcher).await)
             }));
         }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use crate::TargetLabels;
 
 /// The names of the labels that form a group. Without any, there are no groups. Cheap to clone.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Grouping(Arc<[String]>);
 

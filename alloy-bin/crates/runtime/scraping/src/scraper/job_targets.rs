@@ -12,10 +12,10 @@ use super::preparation::{Preparation, SETTINGS_OF_VMAGENT};
 use super::table::TargetChanges;
 use crate::merged_targets::MergedTargets;
 use crate::{Spec, SpecError};
-use alloy_component::internal::Derived;
-use alloy_component::{Condition, Fanout, Fault, SharedTarget};
+use alloy_component::{Derived, Fanout, SharedTarget};
 use alloy_config::Object;
 use alloy_formats::telemetry::SampleBatch;
+use alloy_system::{Condition, Fault};
 
 /// Prometheus ignores these labels, too, so they may be meant for another reader of the same list.
 const IGNORED_SETTING: Fault = Fault::notice(
@@ -32,7 +32,6 @@ const UNKNOWN_GROUP_LABEL: Fault = Fault::notice(
 
 /// The discovered targets of one job.
 #[derive(Default)]
-#[doc(hidden)]
 pub struct JobTargets {
     job: Option<Arc<Job>>,
     outcomes: Derived<Decision>,
@@ -110,7 +109,7 @@ impl JobTargets {
     /// Removes all targets of the job.
     pub fn remove(self, changes: &mut TargetChanges) {
         if let Some(job) = &self.job {
-            let removals = self.keys().map(|key| (key, Some(job.clone())));
+            let removals = self.keys().map(|key| (key, job.clone()));
             changes.removed.extend(removals);
         }
     }
@@ -200,7 +199,10 @@ impl JobTargets {
         targets: impl Iterator<Item = &'a Arc<Object>>,
         changes: &mut TargetChanges,
     ) {
-        let listed = |target: &SharedTarget| Listed::Discovered(target.clone(), job.clone());
+        let listed = |target: &SharedTarget| Listed {
+            target: target.clone(),
+            job: job.clone(),
+        };
         let mut new = HashMap::new();
         let gone = self
             .outcomes
@@ -243,7 +245,7 @@ impl JobTargets {
         }
         changes
             .removed
-            .extend(open.into_iter().map(|key| (key, Some(job.clone()))));
+            .extend(open.into_iter().map(|key| (key, job.clone())));
     }
 
     fn summarize(&mut self) {

@@ -2,7 +2,6 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
-use std::time::Duration;
 
 use super::Way;
 use super::job::Job;
@@ -12,16 +11,9 @@ use alloy_component::SharedTarget;
 
 /// A target in two pointers. Everything else is computed when it is needed.
 #[derive(Clone)]
-pub(super) enum Listed {
-    Discovered(SharedTarget, Arc<Job>),
-    /// A target of a [`Plan`](super::Plan).
-    Planned(Arc<Planned>),
-}
-
-pub(super) struct Planned {
-    pub(super) spec: Arc<Spec>,
-    pub(super) way: Arc<Way>,
-    pub(super) zone: Option<Arc<str>>,
+pub(super) struct Listed {
+    pub(super) target: SharedTarget,
+    pub(super) job: Arc<Job>,
 }
 
 /// A target with the hashes by which it is compared with others.
@@ -46,53 +38,29 @@ pub(super) struct Described {
 /// Only clones are equal.
 impl PartialEq for Listed {
     fn eq(&self, other: &Self) -> bool {
-        match (self, other) {
-            (Listed::Discovered(target, job), Listed::Discovered(other, other_job)) => {
-                target.is(other) && Arc::ptr_eq(job, other_job)
-            }
-            (Listed::Planned(one), Listed::Planned(other)) => Arc::ptr_eq(one, other),
-            _ => false,
-        }
+        self.target.is(&other.target) && Arc::ptr_eq(&self.job, &other.job)
     }
 }
 
 impl Listed {
     /// Returns the URL and the labels.
     pub(super) fn spec(&self) -> Arc<Spec> {
-        match self {
-            Listed::Discovered(target, job) => Arc::new(job.prepare_again(target).spec),
-            Listed::Planned(planned) => planned.spec.clone(),
-        }
+        Arc::new(self.job.prepare_again(&self.target).spec)
     }
 
     /// Returns all that a scrape needs.
     pub(super) fn resolve(&self) -> (Arc<Spec>, Arc<Way>) {
-        match self {
-            Listed::Discovered(target, job) => {
-                let Prepared { spec, pace, .. } = job.prepare_again(target);
-                (Arc::new(spec), job.way(pace))
-            }
-            Listed::Planned(planned) => (planned.spec.clone(), planned.way.clone()),
-        }
+        let Prepared { spec, pace, .. } = self.job.prepare_again(&self.target);
+        (Arc::new(spec), self.job.way(pace))
     }
 
-    pub(super) fn job_name(&self) -> Option<&str> {
-        match self {
-            Listed::Discovered(_, job) => Some(&job.preparation.name),
-            Listed::Planned(_) => None,
-        }
+    pub(super) fn job_name(&self) -> &str {
+        &self.job.preparation.name
     }
 
     pub(super) fn describe(self) -> Described {
-        match self.clone() {
-            Listed::Discovered(target, job) => self.describe_as(job.prepare_again(&target)),
-            Listed::Planned(planned) => self.described(
-                &planned.spec,
-                Arc::as_ptr(&planned.way),
-                planned.way.settings.interval,
-                planned.zone.clone(),
-            ),
-        }
+        let prepared = self.job.prepare_again(&self.target);
+        self.describe_as(prepared)
     }
 
     /// Does the same as [`Listed::describe`] for a target that has just been prepared.
@@ -104,42 +72,25 @@ impl Listed {
             affinity,
             ..
         } = prepared;
-        Described {
-            affinity,
-            ..self.described(&spec, pace, pace.interval, zone)
-        }
-    }
-
-    fn described(
-        self,
-        spec: &Spec,
-        settings: impl Hash,
-        interval: Duration,
-        zone: Option<Arc<str>>,
-    ) -> Described {
         let mut identity = DefaultHasher::new();
         (spec.url.as_ref().ok(), spec.labels.packed()).hash(&mut identity);
-        let digest = match &self {
-            Listed::Discovered(_, job) => job.preparation.digest,
-            Listed::Planned(_) => None,
-        };
-        match digest {
+        match self.job.preparation.digest {
             Some(digest) => digest.hash(&mut identity),
             // Two jobs of an operator may scrape one page with different rules.
-            None => (self.job_name(), settings).hash(&mut identity),
+            None => (self.job_name(), pace).hash(&mut identity),
         }
         let entry = Entry {
             listed: self,
             lane: spec.labels.lane(),
             identity: identity.finish(),
-            interval_ms: interval.as_millis().try_into().unwrap_or(u32::MAX),
+            interval_ms: pace.interval.as_millis().try_into().unwrap_or(u32::MAX),
         };
         Described {
             key: spec.key,
             entry,
             name: spec.name.clone(),
             zone,
-            affinity: None,
+            affinity,
         }
     }
 }

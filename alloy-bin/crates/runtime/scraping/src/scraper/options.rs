@@ -10,9 +10,10 @@ use crate::{
     Common, Compression, LabelPolicy, Limits, NamePolicy, Policy, SeriesRules, Settings,
     TimestampPolicy,
 };
-use alloy_config::{Body, ByteSize, ConversionError, Decode, FromValue, Value};
+use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
 use alloy_formats::telemetry::NativeHistogram;
 use alloy_formats::{Escaping, Histograms, Protocol, accept_header};
+use alloy_go_compat::size::ByteSize;
 use alloy_http::HttpClientOptions;
 use alloy_ownership::Sharing;
 

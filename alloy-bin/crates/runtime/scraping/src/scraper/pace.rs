@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use alloy_component::Target;
-use alloy_config::parse_duration;
+use alloy_go_compat::duration::parse_duration;
 
 /// The interval and the timeout of scrapes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

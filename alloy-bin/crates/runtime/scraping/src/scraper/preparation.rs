@@ -5,8 +5,8 @@ use std::sync::Arc;
 use super::grouping::Grouping;
 use super::{Options, Pace};
 use crate::{Common, Spec, SpecError};
-use alloy_component::internal::{Pairs, label, read_label_set};
-use alloy_component::{SharedTarget, Target};
+use alloy_component::{SharedTarget, Target, label, read_label_set};
+use alloy_config::Pairs;
 use alloy_ownership::ZoneLabels;
 use alloy_relabel::{LabelSet, Rules};
 
@@ -22,7 +22,6 @@ pub(super) const SETTINGS_OF_VMAGENT: [&str; 5] = [
 /// The arguments of a job that determine its targets. The result for a target depends on nothing else, so it can be
 /// computed again instead of being kept.
 #[derive(PartialEq)]
-#[doc(hidden)]
 pub struct Preparation {
     /// The name of the job, which is unique within its component.
     pub(super) name: Box<str>,
@@ -35,7 +34,6 @@ pub struct Preparation {
 }
 
 /// A target that can be scraped.
-#[doc(hidden)]
 pub struct Prepared {
     /// The key, the URL and the labels.
     pub spec: Spec,

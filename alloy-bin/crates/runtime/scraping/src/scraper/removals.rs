@@ -19,7 +19,7 @@ use super::waiting_markers::MARKER_BYTES;
 use alloy_component::Context;
 use alloy_formats::telemetry::SampleBatch;
 use alloy_ownership::{Keeper, Ownership, Recipient, Relay, Undelivered};
-use alloy_system::internal::StateShare;
+use alloy_system::memory::StateShare;
 
 /// The longest wait for a member's answer.
 const ANSWER_PATIENCE: Duration = Duration::from_secs(1);

@@ -12,14 +12,13 @@ use std::sync::Arc;
 
 use super::job::Job;
 use super::listed::{Described, Entry, Listed};
-use alloy_ownership::internal::KeyChanges;
+use alloy_ownership::KeyChanges;
 
 /// Changes of targets that take effect in one step.
 #[derive(Default)]
-#[doc(hidden)]
 pub struct TargetChanges {
-    /// The keys that a job no longer has. The targets of a [`Plan`](super::Plan) have no job.
-    pub(super) removed: Vec<(u64, Option<Arc<Job>>)>,
+    /// The keys that a job no longer has.
+    pub(super) removed: Vec<(u64, Arc<Job>)>,
     /// The new targets. Each replaces the one that its job had under the same key.
     pub(super) added: Vec<Described>,
     /// The keys whose job has other settings.
@@ -85,8 +84,7 @@ impl Table {
         let mut effect = Effect::default();
         let mut descriptions = HashMap::new();
         for (key, job) in changes.removed {
-            let job_name = job.as_ref().map(|job| &*job.preparation.name);
-            self.replace(key, job_name, None, &mut effect);
+            self.replace(key, &job.preparation.name, None, &mut effect);
         }
         for Described {
             key,
@@ -134,13 +132,7 @@ impl Table {
     }
 
     /// Replaces or removes the target that a job has under a key.
-    fn replace(
-        &mut self,
-        key: u64,
-        job_name: Option<&str>,
-        new: Option<Entry>,
-        effect: &mut Effect,
-    ) {
+    fn replace(&mut self, key: u64, job_name: &str, new: Option<Entry>, effect: &mut Effect) {
         self.touch(key, effect);
         let mut candidates = self.shadowed.remove(&key).unwrap_or_default();
         if let Some(old) = self.entries.get(&key) {
@@ -151,7 +143,7 @@ impl Table {
         }
         candidates.retain(|entry| entry.listed.job_name() != job_name);
         candidates.extend(new);
-        candidates.sort_by(|one, other| other.listed.job_name().cmp(&one.listed.job_name()));
+        candidates.sort_by(|one, other| other.listed.job_name().cmp(one.listed.job_name()));
         if let Some(first) = candidates.pop() {
             self.touch_lowest(first.identity, effect);
             self.identities

@@ -7,10 +7,8 @@ use super::updates::{Current, lock};
 use super::{Scraper, encode, fallback};
 use crate::SlotFile;
 use crate::target::TakenSlot;
-use alloy_component::Account;
-use alloy_ownership::internal::FinishedWork;
-use alloy_ownership::{Fact, Keeper};
-use alloy_system::internal::{Attempts, SCRAPES};
+use alloy_ownership::{Fact, FinishedWork, Keeper};
+use alloy_system::{Account, Attempts, SCRAPES};
 
 /// The places at which a component notes its slots.
 pub(super) struct TakenSlots {

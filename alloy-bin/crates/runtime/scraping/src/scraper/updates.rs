@@ -6,17 +6,19 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-use super::listed::{Listed, Planned};
+use super::Scraper;
+use super::listed::Listed;
 use super::table::{Effect, Table, TargetChanges};
-use super::{Plan, Scraper};
 use crate::reducer::Reducer;
 use alloy_component::{Fanout, SharedTarget};
 use alloy_formats::telemetry::SampleBatch;
 
-/// The present targets and arguments of a component. [`Plan`] describes `receivers` and `fallback`.
+/// The present targets and arguments of a component.
 pub(super) struct Current {
     pub(super) table: Table,
+    /// The receivers of the staleness markers of removed targets.
     pub(super) receivers: Fanout<SampleBatch>,
+    /// The interval at which this member tries to scrape targets that other members scrape for it. `None`: `fallback` is off.
     pub(super) fallback: Option<Duration>,
     /// The keys that have changed since the running targets were last compared with the table, each with true if it was
     /// listed at that time.
@@ -62,31 +64,9 @@ pub(super) fn is_same(one: &Option<Arc<dyn Reducer>>, other: &Option<Arc<dyn Red
 }
 
 impl Scraper {
-    /// Replaces the targets. Targets that remain keep their connections and slots.
-    pub fn adopt(&self, plan: Plan) {
-        self.adopt_with_zones(plan, Vec::new());
-    }
-
-    /// Does the same as [`Scraper::adopt`], with the zones of those targets that have one.
-    pub fn adopt_with_zones(&self, plan: Plan, zones: Vec<(u64, Arc<str>)>) {
-        let mut zones: HashMap<u64, Arc<str>> = zones.into_iter().collect();
-        let mut changes = TargetChanges::default();
-        let mut interval_max = Duration::ZERO;
-        changes
-            .removed
-            .extend(self.current().table.keys().map(|key| (key, None)));
-        for (key, (spec, way)) in plan.targets {
-            interval_max = interval_max.max(way.settings.interval);
-            let zone = zones.remove(&key);
-            let planned = Listed::Planned(Arc::new(Planned { spec, way, zone }));
-            changes.added.push(planned.describe());
-        }
-        self.update(changes, plan.receivers, plan.fallback, interval_max);
-    }
-
-    /// Changes some targets, and leaves the others alone. [`Plan`] describes `receivers` and `fallback`. `interval_max` is
-    /// the longest interval of all targets.
-    #[doc(hidden)]
+    /// Changes some targets, and leaves the others alone. `receivers` get the staleness markers of removed targets, `fallback`
+    /// is the interval of the tries of targets that others scrape for this member, and `interval_max` is the longest interval
+    /// of all targets.
     pub fn update(
         &self,
         mut changes: TargetChanges,
@@ -148,7 +128,6 @@ impl Scraper {
     }
 
     /// Sets the rules for sums and budgets. If they have changed, all targets start again with their state.
-    #[doc(hidden)]
     pub fn set_reducer(&self, reducer: Option<Arc<dyn Reducer>>) {
         let mut current = self.current();
         if is_same(&current.reducer, &reducer) {
@@ -174,14 +153,13 @@ impl Scraper {
     }
 
     /// Returns the number of pages that several jobs scrape with the same labels, and a description of one.
-    #[doc(hidden)]
     pub fn repeated_pages(&self) -> Option<(usize, String)> {
         let candidates = self.current().table.with_shared_lanes();
         let mut jobs = BTreeMap::<_, Vec<&str>>::new();
         for listed in &candidates {
             let spec = listed.spec();
             let page = (spec.name.clone(), spec.labels.lane());
-            jobs.entry(page).or_default().extend(listed.job_name());
+            jobs.entry(page).or_default().push(listed.job_name());
         }
         jobs.retain(|_, jobs| jobs.len() > 1);
         let ((url, _), names) = jobs.first_key_value()?;
@@ -189,11 +167,7 @@ impl Scraper {
     }
 
     /// Returns a target as its job has got it.
-    #[doc(hidden)]
     pub fn discovered(&self, key: u64) -> Option<SharedTarget> {
-        match self.current().listed(key)? {
-            Listed::Discovered(target, _) => Some(target),
-            Listed::Planned(_) => None,
-        }
+        Some(self.current().listed(key)?.target)
     }
 }

@@ -8,7 +8,7 @@ use tokio::sync::Notify;
 
 use super::Scraper;
 use alloy_formats::telemetry::SampleBatch;
-use alloy_system::internal::StateShare;
+use alloy_system::memory::StateShare;
 
 /// The pause between two attempts. Refusals last long, as that of a full WAL.
 const RETRY_WAIT: Duration = Duration::from_secs(2);

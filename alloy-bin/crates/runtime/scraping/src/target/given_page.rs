@@ -16,7 +16,6 @@ use alloy_formats::{Format, TextFormat};
 use alloy_http::{HttpClient, HttpClientOptions};
 
 /// One run of a target whose pages are given. Its scrapes take no time and send no request.
-#[doc(hidden)]
 pub struct GivenTarget(TargetScraper);
 
 impl GivenTarget {

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::{Fetcher, Reducer, Settings, Spec, TargetScraper, now_ms};
 use crate::page::Counts;
-use alloy_component::Account;
-use alloy_ownership::internal::Previewed;
+use alloy_ownership::Previewed;
+use alloy_system::Account;
 
 /// Scrapes the target once, and returns its samples before and after the sums of its component.
 pub(crate) async fn preview(

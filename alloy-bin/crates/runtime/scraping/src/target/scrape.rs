@@ -16,7 +16,7 @@ use crate::page::Counts;
 use crate::schedule::Clocks;
 use crate::shared_target::{Discard, SharedTarget};
 use alloy_formats::telemetry::Work;
-use alloy_system::internal::BoxFuture;
+use alloy_system::BoxFuture;
 
 /// The longest time that a running scrape continues when its target has to stop. If the scrape is
 /// cut off, the next owner repeats it, so this time is short compared to the deadline of the

@@ -16,11 +16,10 @@ use crate::schedule::now_ms;
 use crate::settings::Settings;
 use crate::shared_target::SharedTarget;
 use crate::spec::Spec;
-use alloy_component::{Fault, Reason, discard, report};
 use alloy_formats::telemetry::{SampleBatch, shared_lane};
 use alloy_formats::{ByHash, Format, TextFormat};
-use alloy_system::internal::StatePool;
-use alloy_system::memory::Reservation;
+use alloy_system::memory::{Reservation, StatePool};
+use alloy_system::{Fault, Reason, discard, report};
 
 const AHEAD: Reason = Reason::lost(
     "timestamp_ahead",

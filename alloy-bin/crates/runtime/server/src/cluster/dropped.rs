@@ -3,7 +3,8 @@
 use serde::Serialize;
 
 use crate::components::Components;
-use alloy_component::internal::{Pairs, label};
+use alloy_component::label;
+use alloy_config::Pairs;
 
 /// The most dropped targets in one answer.
 const DROPPED_MAX: usize = 100;

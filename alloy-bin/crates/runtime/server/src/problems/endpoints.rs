@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::Problem;
-use crate::internal::{Endpoint, Progress};
+use crate::progress::{Endpoint, Progress};
 use alloy_system::Account;
 use alloy_system::Severity::Warning;
 
@@ -64,7 +64,7 @@ pub(super) fn idle(members: &[&Progress]) -> Vec<Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::internal::Sink;
+    use crate::progress::Sink;
 
     #[test]
     fn an_endpoint_is_listed_only_if_every_member_knows_it_idle() {

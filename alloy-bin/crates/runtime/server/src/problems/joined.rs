@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::{Problem, Report, senders, targets_down};
-use crate::internal::{Progress, Unshared};
+use crate::progress::{Progress, Unshared};
 use alloy_ownership::{Sharing, TargetCounts};
 use alloy_system::Severity::{Error, Warning};
 
@@ -251,7 +251,7 @@ impl Entry {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::internal::{Sender, Sink};
+    use crate::progress::{Sender, Sink};
     use alloy_system::Severity::Notice;
 
     fn report(problems: Vec<Problem>) -> Report {

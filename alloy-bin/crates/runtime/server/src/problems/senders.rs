@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Problem;
-use crate::internal::{Progress, Sender};
+use crate::progress::{Progress, Sender};
 use alloy_system::Severity::{Notice, Warning};
 
 /// The most labels, and the most members for each label, that an entry names.

@@ -10,7 +10,7 @@ use super::super::problems;
 use super::super::routes::State;
 use super::drawing;
 use super::page::{framed, state_word, tile};
-use alloy_ownership::internal::{Stage, Status};
+use alloy_ownership::{Stage, Status};
 
 /// The number of changes that are shown.
 const CHANGES_MAX: usize = 50;

@@ -7,11 +7,11 @@ use axum::extract::State as Extract;
 use axum::response::Response;
 use maud::{Html, html};
 
-use super::super::internal::Progress;
 use super::super::problems::{self, page_of};
 use super::super::routes::State;
 use super::page::{ago, bytes, duration, framed};
 use super::{drawing, page::state_word};
+use crate::progress::Progress;
 use alloy_system::Flow;
 
 pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {

@@ -6,8 +6,8 @@ use super::super::problems::page_of;
 use super::super::routes::State;
 use super::super::targets::{matches, words_of};
 use super::page::state_word;
-use alloy_component::internal::{Pairs, long_work};
-use alloy_config::{ShownUrl, shown_label};
+use alloy_component::long_work;
+use alloy_config::{Pairs, ShownUrl, shown_label};
 use alloy_ownership::Owned;
 use alloy_relabel::{Explained, LabelSet, Labels, Rules, Step};
 

@@ -1,7 +1,7 @@
 //! The series that a budget lets through.
 
 use super::*;
-use alloy_scraping::internal::StateDetail;
+use alloy_scraping::StateDetail;
 
 fn config(limit: usize) -> String {
     format!(r#"series_limit = {limit}; clustering {{ enabled = true; group_by = ["job"] }}"#)

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use super::*;
-use alloy_component::internal::SeriesPath;
+use alloy_component::SeriesPath;
 use alloy_formats::telemetry::Labels;
 
 const PAGE: &str = "# TYPE g gauge\ng{team=\"x\"} 1\ng{team=\"y\"} 2\n";

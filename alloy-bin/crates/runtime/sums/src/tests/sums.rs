@@ -1,8 +1,8 @@
 //! The values of sums as targets come, fail, move and go.
 
 use super::*;
-use alloy_scraping::internal::{Reducer as _, StateDetail};
-use alloy_system::internal::StatePool;
+use alloy_scraping::{Reducer as _, StateDetail};
+use alloy_system::memory::StatePool;
 
 #[test]
 fn pods_that_come_restart_fail_and_go_cause_no_jump() {

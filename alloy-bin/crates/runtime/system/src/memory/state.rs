@@ -11,7 +11,6 @@ use super::limit_bytes;
 static SHARED: OnceLock<Arc<StatePool>> = OnceLock::new();
 
 /// A limit for the state of all components.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct StatePool {
     bytes: usize,
@@ -64,7 +63,6 @@ impl StatePool {
 }
 
 /// One holder's part of a [`StatePool`], which is released when the value is dropped.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct StateShare {
     pool: Arc<StatePool>,

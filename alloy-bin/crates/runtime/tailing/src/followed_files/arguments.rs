@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use crate::{Encoding, Format, Limits, PoolOptions, Reading};
 use alloy_component::{LogsReceiver, SharedTarget};
-use alloy_config::internal::{at_least, default_for_zero};
-use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
+use alloy_config::{Body, ConversionError, Decode, FromValue, Value, at_least, default_for_zero};
 use alloy_ownership::Sharing;
 
 /// The longest line that passes the stages whole. A stage may extract a short message from it, and `loki.write` splits

@@ -8,7 +8,7 @@ use super::{Base, Driver, Sharing, Turns, finished};
 use crate::Bookmark;
 use crate::predecessors::{Predecessors, mark_replaced};
 use crate::tail::Slot;
-use alloy_ownership::internal::{FormerStates, lock};
+use alloy_ownership::{FormerStates, lock};
 
 /// Returns the predecessors of the component, once they have stopped. Returns `None` after `stop`.
 pub(super) async fn predecessors(

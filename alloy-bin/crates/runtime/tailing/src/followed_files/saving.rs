@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use super::{Base, Driver};
 use crate::predecessors::mark_replaced;
-use alloy_component::internal::long_work;
-use alloy_system::internal::storage_watch::checked_in;
+use alloy_component::long_work;
+use alloy_system::storage_watch::checked_in;
 use alloy_system::{finished, join, now_s};
 
 /// The maximum time for which the last save waits until the receivers have made all lines durable.

@@ -11,10 +11,8 @@ use tokio::time::Instant;
 
 use crate::legacy::Offsets;
 use crate::{Bookmarks, Source, alloy_file};
-use alloy_component::SharedTarget;
-use alloy_component::Target;
-use alloy_component::files::text_to_path;
-use alloy_component::internal::{Derived, FolderHints, Matches, Scope, file_target};
+use alloy_component::files::{FolderHints, Matches, Scope, file_target, text_to_path};
+use alloy_component::{Derived, SharedTarget, Target};
 use alloy_formats::telemetry::Labels;
 
 /// A file, and its path as text. The text is shared by everything that keeps it for each file.

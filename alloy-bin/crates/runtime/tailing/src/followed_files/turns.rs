@@ -10,8 +10,7 @@ use super::targets::Named;
 use crate::predecessors::{Predecessors, is_behind};
 use crate::tail::Slot;
 use crate::{Bookmarks, Position};
-use alloy_ownership::internal::{Answerer, Readers};
-use alloy_ownership::{BegunPeriod, Keeper, LogShard, OwnPositions, Turn};
+use alloy_ownership::{Answerer, BegunPeriod, Keeper, LogShard, OwnPositions, Readers, Turn};
 
 /// The functions of a [`LogShard`] that the component needs.
 pub(super) trait Turns: Send + Sync {

@@ -23,7 +23,7 @@ use crate::ledger::Seat;
 use crate::pool::WATCHED_POLL;
 use crate::put_off::Asking;
 use crate::rotated::Rotated;
-use alloy_component::{Fault, report};
+use alloy_system::{Fault, report};
 
 const TOO_MANY: Fault = Fault::notice(
     "Many rotations",

@@ -12,7 +12,7 @@ use super::seam::Continuation;
 use crate::Position;
 use crate::content::Opened;
 use crate::disk::{self, Seen};
-use alloy_component::Condition;
+use alloy_system::Condition;
 
 #[derive(Debug, Default)]
 pub(super) struct Parts {

@@ -10,7 +10,7 @@ use super::*;
 use crate::ledger::Ledger;
 use crate::packed::pack;
 use alloy_component::Unfinished;
-use alloy_component::log_source::internal::Question;
+use alloy_component::log_source::Question;
 use alloy_formats::telemetry::Labels;
 
 mod busy;

@@ -11,7 +11,6 @@ use alloy_formats::telemetry::OtlpBatch;
 use alloy_otlp_core::group_otlp;
 
 /// The marks that follow records of the log which had no room at the start.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct LaterMarks {
     /// The end of each trace's last record whose spans are done.
@@ -42,7 +41,6 @@ impl TailSampler {
     ///
     /// IMPORTANT: these records come in their order, and before any new spans. The mark of a decision covers all records up
     /// to the last one that was added.
-    #[doc(hidden)]
     pub fn replay_later(
         &mut self,
         now: Instant,

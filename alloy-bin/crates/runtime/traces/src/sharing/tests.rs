@@ -7,7 +7,7 @@ use tokio::net::TcpListener;
 use super::*;
 use crate::{Limits, Policy, Record, Rule, TailSampler, read_moved};
 use alloy_otlp_core::{for_each_otlp_item, otlp_from_json};
-use alloy_ownership::{ClusterFlags, start};
+use alloy_ownership::{ClusterFlags, StartOptions, start};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 const TRACES: u64 = 60;
@@ -66,7 +66,7 @@ struct Member {
 
 impl Member {
     async fn start(name: &str, join: Option<&Member>, stop: &CancellationToken) -> Member {
-        Member::start_with_disk(name, join, stop, || false).await
+        Member::start_with_disk(name, join, stop, || false, || true).await
     }
 
     async fn start_with_disk(
@@ -74,6 +74,7 @@ impl Member {
         join: Option<&Member>,
         stop: &CancellationToken,
         is_disk_broken: fn() -> bool,
+        has_storage_room: fn() -> bool,
     ) -> Member {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -84,7 +85,11 @@ impl Member {
             join_addresses: join_addresses.into_iter().collect(),
             ..ClusterFlags::default()
         };
-        let joined = start(&flags, "host", address).await.unwrap();
+        let options = StartOptions {
+            has_storage_room,
+            ..StartOptions::new(&flags, "host", address)
+        };
+        let joined = start(options).await.unwrap();
         let links = joined.links.expect("they share the port");
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
@@ -253,11 +258,13 @@ async fn a_message_that_is_sent_again_because_one_owner_had_no_room_doubles_no_s
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn traces_leave_a_member_that_refuses_them_only_if_its_disk_is_the_reason() {
     let stop = CancellationToken::new();
-    let (one, two, _following) = pair_whose_second_refuses(&stop, || false).await;
+    static HAS_ROOM: AtomicBool = AtomicBool::new(true);
+    let has_room = || HAS_ROOM.load(Ordering::Relaxed);
+    let (one, _two, _following) = pair_whose_second_refuses(&stop, || false, has_room).await;
     // Work moves after refusals of 3 s.
     assert!(!are_spans_taken_within(&one, Duration::from_secs(6)).await);
 
-    two.ownership.set_storage_probe(|| false);
+    HAS_ROOM.store(false, Ordering::Relaxed);
     assert!(are_spans_taken_within(&one, PATIENCE).await);
     assert_eq!(one.traces().len() as u64, TRACES);
     stop.cancel();
@@ -268,8 +275,7 @@ async fn a_member_that_counts_as_unable_gets_traces_only_from_the_last_other_one
     static HANGS: AtomicBool = AtomicBool::new(false);
     let stop = CancellationToken::new();
     let hangs = || HANGS.load(Ordering::Relaxed);
-    let (one, two, following) = pair_whose_second_refuses(&stop, hangs).await;
-    two.ownership.set_storage_probe(|| false);
+    let (one, two, following) = pair_whose_second_refuses(&stop, hangs, || false).await;
     assert!(are_spans_taken_within(&one, PATIENCE).await);
 
     // A reload ends the component, too.
@@ -311,9 +317,11 @@ async fn begin_to_leave(member: &Member, mut following: JoinSet<()>) {
 async fn pair_whose_second_refuses(
     stop: &CancellationToken,
     is_disk_broken: fn() -> bool,
+    has_storage_room: fn() -> bool,
 ) -> (Member, Member, JoinSet<()>) {
     let one = Member::start("one", None, stop).await;
-    let two = Member::start_with_disk("two", Some(&one), stop, is_disk_broken).await;
+    let two =
+        Member::start_with_disk("two", Some(&one), stop, is_disk_broken, has_storage_room).await;
     see_each_other(&[&one, &two]).await;
     let mut following = JoinSet::new();
     for member in [&one, &two] {

@@ -18,11 +18,10 @@ use super::position::{Position, Saved};
 use super::repeats::Repeats;
 use super::stream::Stream;
 use alloy_component::log_source::{LineQueue, Release};
-use alloy_component::now_ns;
 use alloy_component::readers::Reader;
 use alloy_docker_client::{Engine, Problem};
 use alloy_http::escape;
-use alloy_system::internal::with_asked_pause;
+use alloy_system::{now_ns, with_asked_pause};
 
 /// The timeout for the head of an answer, and for the state of a container.
 pub(super) const PATIENCE: Duration = Duration::from_secs(30);

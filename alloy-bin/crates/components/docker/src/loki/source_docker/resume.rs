@@ -7,8 +7,8 @@ use super::follow::{End, Follower, PATIENCE};
 use super::pieces::{Pieces, StreamItem};
 use super::stream::Stream;
 use alloy_component::log_source::is_set_back;
-use alloy_component::now_ns;
 use alloy_docker_client::Problem;
+use alloy_system::now_ns;
 
 /// The most lines after a damaged place that are found.
 const TAIL_MAX: u32 = 1 << 24;

@@ -19,8 +19,7 @@ use alloy_component::readers::Reader;
 use alloy_formats::telemetry::{Labels, Origin};
 use alloy_http::escape;
 use alloy_kube_client::{Api, Backoff, Lines, Problem};
-use alloy_system::internal::with_asked_pause;
-use alloy_system::now_ns;
+use alloy_system::{now_ns, with_asked_pause};
 
 /// The time to wait for the last lines of a batch that must be identical to the batch of another
 /// node.

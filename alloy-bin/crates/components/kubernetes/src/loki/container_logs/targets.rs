@@ -5,8 +5,8 @@ use std::hash::Hasher;
 use std::sync::Arc;
 
 use super::Arguments;
-use alloy_component::SharedTarget;
-use alloy_component::internal::{Derived, Pairs, label};
+use alloy_component::{Derived, SharedTarget, label};
+use alloy_config::Pairs;
 use alloy_formats::telemetry::Labels;
 use alloy_http::escape;
 

@@ -7,10 +7,9 @@ use serde::Deserialize;
 use serde_json::Value as Json;
 
 use crate::prometheus::operator::{Fields, LabelSelector, relabeling_rules};
-use alloy_component::SharedTarget;
-use alloy_component::internal::{Pairs, Texts, label, read_label_set};
-use alloy_kube_client::internal::{TargetGroups, namespace_of};
-use alloy_kube_client::{Meta, Namespace, Object, Store, sanitized};
+use alloy_component::{SharedTarget, label, read_label_set};
+use alloy_config::{Pairs, Texts};
+use alloy_kube_client::{Meta, Namespace, Object, Store, TargetGroups, namespace_of, sanitized};
 use alloy_relabel::{LabelSet, Rules};
 
 const CONTAINER_NAME: &str = "__meta_kubernetes_pod_container_name";

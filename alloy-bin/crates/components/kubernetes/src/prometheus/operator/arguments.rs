@@ -25,7 +25,7 @@ pub struct Arguments<M> {
     pub(super) role: Role,
     pub(super) allows_files: bool,
     pub(super) clustering: Clustering,
-    pub(super) sums: alloy_sums::internal::Arguments,
+    pub(super) sums: alloy_sums::Arguments,
     pub(super) rules: Rules,
     defaults: Defaults,
     kind: PhantomData<fn() -> M>,
@@ -71,7 +71,7 @@ impl<M: Monitors> Decode for Arguments<M> {
         );
         let selector: Option<Selector> = body.block("selector");
         let defaults = body.block_or_empty("scrape", Defaults::decode);
-        let (clustering, sums) = alloy_sums::internal::Arguments::read(body, defaults.interval);
+        let (clustering, sums) = alloy_sums::Arguments::read(body, defaults.interval);
         Arguments {
             access: body.block("client").unwrap_or_default(),
             forward_to: body.required("forward_to"),

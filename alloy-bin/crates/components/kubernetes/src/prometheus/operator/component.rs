@@ -13,15 +13,12 @@ use super::arguments::Arguments;
 use super::monitor::Monitors;
 use super::state::State;
 use crate::rounds::{PAUSE_MAX, next_round, pause};
-use alloy_component::internal::long_work;
-use alloy_component::{
-    Component, Condition, Context, Current, ExportType, Fault, Health, SharedTarget,
-};
+use alloy_component::{Component, Context, Current, ExportType, Health, SharedTarget, long_work};
 use alloy_formats::telemetry::{Page, write_metrics};
 use alloy_kube_client::Api;
 use alloy_scraping::scraper::Scraper;
-use alloy_sums::internal::Reduction;
-use alloy_sums::sharing_for;
+use alloy_sums::{Reduction, sharing_for};
+use alloy_system::{Condition, Fault};
 
 /// The time during which changes are collected before they are processed together.
 const COLLECT: Duration = Duration::from_millis(500);

@@ -16,9 +16,8 @@ use super::{generate, probe, scrape_config};
 use alloy_config::{Body, Decode, decode_foreign};
 use alloy_ownership::ZoneLabels;
 use alloy_relabel::Rules;
-use alloy_scraping::SeriesRules;
-use alloy_scraping::internal::Preparation;
 use alloy_scraping::scraper::{Options, duration};
+use alloy_scraping::{Preparation, SeriesRules};
 
 /// The job for one endpoint of a monitor, or for one origin of targets.
 pub(super) struct Job {

@@ -11,9 +11,9 @@ use super::no_targets;
 use super::places::{Origin, Places, Watch};
 use alloy_component::{Fanout, SharedTarget};
 use alloy_formats::telemetry::SampleBatch;
-use alloy_kube_client::internal::namespace_of;
+use alloy_kube_client::namespace_of;
 use alloy_relabel::Rules;
-use alloy_scraping::internal::{JobTargets, Preparation, TargetChanges};
+use alloy_scraping::{JobTargets, Preparation, TargetChanges};
 
 /// The jobs whose targets are known.
 #[derive(Default)]

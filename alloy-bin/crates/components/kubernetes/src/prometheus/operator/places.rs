@@ -7,8 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use super::finding::{Finding, Polled, Selection};
 use super::job::Job;
 use alloy_component::SharedTarget;
-use alloy_kube_client::internal::TargetGroups;
-use alloy_kube_client::{Access, Api, Attach, Namespaces, Role, Sources, Wanted};
+use alloy_kube_client::{Access, Api, Attach, Namespaces, Role, Sources, TargetGroups, Wanted};
 use alloy_scraping::discovery::Listing;
 
 /// The maximum number of namespaces that are watched individually. If jobs select from more, the

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use alloy_component::log_source::internal::Question;
+use alloy_component::log_source::Question;
 
 #[test]
 fn a_refused_batch_and_another_file_leave_the_previous_time_alone() {

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use super::*;
 use alloy_formats::telemetry::is_pushed_lane;
-use alloy_ownership::{ClusterFlags, Ownership, start};
+use alloy_ownership::{ClusterFlags, Ownership, StartOptions, start};
 
 struct Member {
     ownership: Ownership,
@@ -25,7 +25,9 @@ impl Member {
                 .collect(),
             ..ClusterFlags::default()
         };
-        let joined = start(&flags, "host", loopback).await.expect("a port");
+        let joined = start(StartOptions::new(&flags, "host", loopback))
+            .await
+            .expect("a port");
         tokio::spawn(joined.member.run(stop.clone()));
         let script = Arc::new(Script::default());
         let mut arguments: Arguments = crate::test_tools::decode("forward_to = []").expect("valid");

@@ -7,8 +7,9 @@ use twox_hash::XxHash64;
 use alloy_formats::proto::otlp::export_request;
 use alloy_formats::telemetry::{OtlpBatch, Signal, lane_key, pushed_lane};
 use alloy_formats::wire::Fields;
-use alloy_otlp_core::internal::STREAM_ATTRIBUTES;
-use alloy_otlp_core::{count_otlp_items, first_resource, for_each_otlp_resource};
+use alloy_otlp_core::{
+    STREAM_ATTRIBUTES, count_otlp_items, first_resource, for_each_otlp_resource,
+};
 
 /// The attributes from which Prometheus makes `job` and `instance`. Resources that differ in others have the same series.
 const SERIES_ATTRIBUTES: [&str; 3] = ["service.namespace", "service.name", "service.instance.id"];

@@ -18,7 +18,7 @@ use crate::sending::request::{self, Request};
 use crate::settings::options::Form;
 use crate::wal::endpoint_log::now_ms;
 use crate::wal::refused::Entry;
-use alloy_ownership::internal::lock;
+use alloy_ownership::lock;
 
 impl Delivery {
     /// Sends the requests at the same time, each of them once. Returns the results in their order.
@@ -142,7 +142,7 @@ impl Delivery {
         let turn = async {
             self.oldest_first.wait(&self.endpoint_log).await;
             // The box keeps the future of a lane small.
-            if self.policy.has_samples && !lane.is_late {
+            if self.options.policy.has_samples && !lane.is_late {
                 Box::pin(self.pacing.wait(self, batch)).await;
             }
         };

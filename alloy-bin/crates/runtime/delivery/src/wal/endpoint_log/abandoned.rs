@@ -6,7 +6,7 @@
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
-use alloy_ownership::internal::lock;
+use alloy_ownership::lock;
 use alloy_wal::Position;
 
 use super::EndpointLog;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use alloy_ownership::internal::lock;
+use alloy_ownership::lock;
 use alloy_wal::{Limit, Position, Wal};
 
 use super::{EndpointLog, now_ms};
@@ -14,7 +14,7 @@ use crate::wal::account::{LOG_FULL, LOG_FULL_LOST};
 use crate::wal::flusher::Round;
 use crate::{Error, Piece, WhenFull};
 use alloy_component::Attempt;
-use alloy_system::internal::storage_watch;
+use alloy_system::storage_watch;
 
 /// The time for which the log has to take all data before a refusal is forgotten: a full log refuses and
 /// accepts data in turns.

@@ -19,7 +19,6 @@ const VERSION: u8 = 1;
 const ANSWER_BYTES_MAX: usize = 1024;
 
 /// The data of one refused request.
-#[doc(hidden)]
 #[derive(Debug, Clone)]
 pub struct Entry {
     /// The time of the refusal, in milliseconds since the Unix epoch.

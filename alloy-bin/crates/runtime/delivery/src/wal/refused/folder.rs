@@ -18,12 +18,10 @@ use crate::Rejection;
 const FOLDER: &str = "refused";
 
 /// The folder with the refused data of one endpoint.
-#[doc(hidden)]
 #[derive(Debug, Clone)]
 pub struct RefusedFolder(PathBuf);
 
 /// A choice of entries.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Selection {
     /// The only reason, if there is one.

@@ -12,12 +12,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// The folder with the data of one endpoint that is set aside.
-#[doc(hidden)]
 #[derive(Debug, Clone)]
 pub struct SetAsideFolder(PathBuf);
 
 /// A request to the agent.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SetAsideRequest {
     /// Give up the items that keep failing while the endpoint takes others, and go on with those behind them.

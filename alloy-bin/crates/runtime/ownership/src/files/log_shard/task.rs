@@ -25,7 +25,7 @@ use crate::member::shard::{Shard, Turn};
 use crate::member::shards::Shards;
 use crate::rollout::announcement::is_held_back;
 use alloy_cluster::timeouts::{DISK_TIMEOUT, SAVE_INTERVAL};
-use alloy_system::internal::storage_watch::checked_in;
+use alloy_system::storage_watch::checked_in;
 use alloy_system::{finished, join, storage};
 
 /// The pause after a failed write, and between two looks of a member that hears no other one.

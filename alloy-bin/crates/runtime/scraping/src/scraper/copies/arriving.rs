@@ -11,8 +11,7 @@ use super::{DOUBT_MAX, LastSlot, Orphan};
 use crate::Series;
 use crate::scraper::decode;
 use crate::scraper::listed::Listed;
-use alloy_ownership::internal::Activity;
-use alloy_ownership::{Keeper, Version};
+use alloy_ownership::{Activity, Keeper, Version};
 
 /// The removed targets whose last state may still come.
 #[derive(Default)]

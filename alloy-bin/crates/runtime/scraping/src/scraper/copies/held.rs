@@ -12,7 +12,7 @@ use crate::reducer::Arrival;
 use crate::scraper::listed::Listed;
 use alloy_formats::SharedValues;
 use alloy_ownership::{Keeper, Recipient, Relay};
-use alloy_system::internal::{StatePool, StateShare};
+use alloy_system::memory::{StatePool, StateShare};
 
 /// The copies that other members have sent.
 pub(super) struct Held {

@@ -4,8 +4,8 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::*;
-use crate::internal::{JobTargets, Preparation};
 use crate::scraper::Options;
+use crate::{JobTargets, Preparation};
 use alloy_component::{Fanout, SharedTarget, Target};
 
 const JOBS: [&str; 2] = ["a", "b"];
@@ -57,7 +57,7 @@ fn counting(table: &Table) -> BTreeMap<u64, (String, Arc<str>, u64)> {
         Some((
             key,
             (
-                listed.job_name()?.to_owned(),
+                listed.job_name().to_owned(),
                 spec.name.clone(),
                 way.settings.interval.as_secs(),
             ),

@@ -3,7 +3,7 @@
 use super::*;
 use crate::shared_target::{Discard, SharedTarget};
 use alloy_formats::telemetry::shared_lane;
-use alloy_ownership::{self as ownership, ClusterFlags, Joined, Ownership, Shard, Sharing, Turn};
+use alloy_ownership::{ClusterFlags, Joined, Ownership, Shard, Sharing, StartOptions, Turn};
 use alloy_testing::wait::until_async;
 
 /// Starts a member in this process. It runs until the token is cancelled.
@@ -19,7 +19,9 @@ async fn member(name: &str, join_addresses: Vec<String>, stop: &CancellationToke
     };
     let Joined {
         ownership, member, ..
-    } = ownership::start(&flags, "host", loopback).await.unwrap();
+    } = alloy_ownership::start(StartOptions::new(&flags, "host", loopback))
+        .await
+        .unwrap();
     tokio::spawn(member.run(stop.clone()));
     ownership
 }
@@ -89,9 +91,13 @@ impl Consumer<SampleBatch> for Lanes {
 #[tokio::test]
 async fn all_batches_have_the_shared_lane() {
     let (world, lanes) = (World::new().await, Arc::new(Lanes::default()));
-    let solo = ownership::start(&ClusterFlags::default(), "host", ([127, 0, 0, 1], 1).into())
-        .await
-        .unwrap();
+    let solo = alloy_ownership::start(StartOptions::new(
+        &ClusterFlags::default(),
+        "host",
+        ([127, 0, 0, 1], 1).into(),
+    ))
+    .await
+    .unwrap();
     let living = begin(
         &world,
         &solo.ownership.shard("test", Sharing::Clustered),

@@ -1,4 +1,4 @@
-//! Items for the agent's other crates. They are no API, and may change in any version.
+//! The effect of each stage on each line, for `alloy test`.
 
 use std::cell::RefCell;
 use std::time::Duration;

@@ -1,13 +1,8 @@
-//! Items for the agent's other crates. They are no API, and may change in any version.
+//! [`Progress`]: the state that a member reports beside its problems.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-
-pub use crate::opening::{Opening, ports_tried};
-pub use crate::other_sites::refuse_other_sites;
-pub use crate::probes::leave_work_to;
-pub use crate::tls_faults::refuse_tls;
 
 /// The state of one member that is no problem by itself: `alloy doctor` waits for it, or compares it between members.
 #[derive(Debug, Default, Serialize, Deserialize)]

@@ -1,11 +1,9 @@
-//! Items for the agent's other crates. They are no API, and may change in any version.
+//! [`Visitor`]: the view of a check that `alloy validate` and `alloy test` have.
 
 use alloy_component::Registration;
 use alloy_config::syntax::ast::Block;
 use alloy_config::syntax::{Diagnostics, Sources};
 use alloy_config::{Scope, Value};
-
-pub use crate::check::check_with;
 
 /// A command that looks at each block of a configuration that is only checked, and may know more about it than the check.
 /// The visitor gets the blocks in the order of their evaluation. The components of unused declarations are left out.

@@ -1,6 +1,6 @@
 //! Functions for the borrowed labels of a target.
 
-use alloy_config::internal::Pairs;
+use alloy_config::Pairs;
 use alloy_relabel::LabelSet;
 
 /// Returns the value of a label.

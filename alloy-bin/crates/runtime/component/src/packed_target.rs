@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use crate::{SharedTarget, Target};
-use alloy_config::internal::{Pairs, Texts};
+use alloy_config::{Pairs, Texts};
 
 /// The byte between two values. UTF-8 never contains it.
 const SEPARATOR: u8 = 0xff;
