@@ -333,7 +333,7 @@ impl<'a> Body<'a> {
     }
 
     /// Records that the last requested attribute supports only one value.
-    pub fn is_refused(&mut self) {
+    pub(crate) fn is_refused(&mut self) {
         if let Some(last) = self
             .survey
             .as_mut()

@@ -69,11 +69,6 @@ impl Capsule {
     pub fn downcast<T: CapsuleType>(&self) -> Option<Arc<T>> {
         Arc::clone(&self.0.object).downcast().ok()
     }
-
-    /// Returns the name of the object's type.
-    pub fn type_name(&self) -> &'static str {
-        self.0.type_name
-    }
 }
 
 /// Two capsules are equal if they share their object. An export that was replaced is therefore a

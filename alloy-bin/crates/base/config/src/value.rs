@@ -80,7 +80,7 @@ impl Value {
     }
 
     /// Reads a JSON value.
-    pub fn from_json(json: serde_json::Value) -> Value {
+    pub(crate) fn from_json(json: serde_json::Value) -> Value {
         use serde_json::Value as Json;
         match json {
             Json::Null => Value::Null,
@@ -214,7 +214,7 @@ impl Number {
     }
 
     /// Stores a whole number in the narrowest kind; in a float if it is out of range.
-    pub fn from_integer(value: i128) -> Number {
+    pub(crate) fn from_integer(value: i128) -> Number {
         if let Ok(value) = value.try_into() {
             Number::Int(value)
         } else if let Ok(value) = value.try_into() {

@@ -62,14 +62,15 @@ impl PreparedRequest {
     ///
     /// ```
     /// use alloy_formats::telemetry::{Labels, SampleBatch};
-    /// use alloy_formats::{PreparedRequest, RemoteWriteEncoder, compress};
+    /// use alloy_formats::{PreparedRequest, RemoteWriteEncoder, compress, pack_points};
     ///
     /// let mut batch = SampleBatch::new(0);
     /// batch.push([("__name__", "up"), ("job", "node")], 1_700_000_000_000, 1.0);
     /// let mut plain = Vec::new();
     /// RemoteWriteEncoder::new(&Labels::new::<&str, &str>([])).encode(batch.iter(), &mut plain);
     /// let prepared = PreparedRequest::new(&compress(&plain)).expect("it has a sample");
-    /// let body = prepared.with_points(&[(1_700_000_015_000, 0.0)]).expect("as many points");
+    /// let points = pack_points(&[(1_700_000_015_000, 0.0)]);
+    /// let body = prepared.with_samples(&points).expect("as many points");
     /// # assert!(!body.is_empty());
     /// ```
     pub fn new(body: &[u8]) -> Option<Self> {
@@ -95,7 +96,8 @@ impl PreparedRequest {
     }
 
     /// Returns the compressed request with these times and values. `None`: there are more or fewer points than series.
-    pub fn with_points(&self, points: &[(i64, f64)]) -> Option<Bytes> {
+    #[cfg(test)]
+    pub(crate) fn with_points(&self, points: &[(i64, f64)]) -> Option<Bytes> {
         writer::write(
             self,
             &Samples {

@@ -6,7 +6,7 @@
 pub mod tag;
 
 /// Returns the number of bytes that [`put_varint`] writes.
-pub fn varint_len(value: u64) -> usize {
+pub(crate) fn varint_len(value: u64) -> usize {
     // Each byte holds seven bits, and zero takes one byte.
     (64 - (value | 1).leading_zeros() as usize).div_ceil(7)
 }
@@ -41,7 +41,7 @@ pub const fn fixed64(field: u8) -> u8 {
 }
 
 /// Returns the number of bytes that [`put_bytes`] writes.
-pub fn bytes_field_len(length: usize) -> usize {
+pub(crate) fn bytes_field_len(length: usize) -> usize {
     1 + varint_len(length as u64) + length
 }
 
@@ -53,7 +53,7 @@ pub fn put_bytes(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
 }
 
 /// Returns the number of bytes that [`put_integer`] writes.
-pub fn integer_field_len(value: i64) -> usize {
+pub(crate) fn integer_field_len(value: i64) -> usize {
     if value == 0 {
         0
     } else {
@@ -71,13 +71,13 @@ pub fn put_integer(out: &mut Vec<u8>, tag: u8, value: i64) {
 }
 
 /// Returns the number of bytes that [`put_double`] writes.
-pub fn double_field_len(value: f64) -> usize {
+pub(crate) fn double_field_len(value: f64) -> usize {
     if value.to_bits() == 0 { 0 } else { 9 }
 }
 
 /// Writes a double field. Only positive zero is left out, because negative zero is a different
 /// value.
-pub fn put_double(out: &mut Vec<u8>, tag: u8, value: f64) {
+pub(crate) fn put_double(out: &mut Vec<u8>, tag: u8, value: f64) {
     if value.to_bits() != 0 {
         out.push(tag);
         out.extend_from_slice(&value.to_le_bytes());

@@ -105,25 +105,6 @@ impl Splice {
         Ok(())
     }
 
-    /// Returns the number of bytes after decompression.
-    pub fn plain_bytes(&self) -> u32 {
-        self.plain_bytes
-    }
-
-    /// Returns the length of the joined block.
-    pub fn compressed_bytes(&self) -> usize {
-        self.prefix().len() + self.elements_bytes
-    }
-
-    /// Returns the joined block in parts, which have to be sent in this order. No byte of the
-    /// blocks is copied.
-    pub fn into_parts(self) -> Vec<Bytes> {
-        let mut parts = Vec::with_capacity(self.elements.len() + 1);
-        parts.push(Bytes::from(self.prefix()));
-        parts.extend(self.elements);
-        parts
-    }
-
     /// Returns the joined block as one buffer.
     pub fn to_bytes(&self) -> Bytes {
         let mut joined = Vec::with_capacity(PREFIX_BYTES_MAX + self.elements_bytes);
@@ -132,12 +113,6 @@ impl Splice {
             joined.extend_from_slice(elements);
         }
         joined.into()
-    }
-
-    fn prefix(&self) -> Vec<u8> {
-        let mut prefix = Vec::with_capacity(PREFIX_BYTES_MAX);
-        put_varint(&mut prefix, self.plain_bytes.into());
-        prefix
     }
 }
 
@@ -197,9 +172,6 @@ mod tests {
         let body = splice.to_bytes();
         let plain = pieces.concat();
         assert!(snap::raw::Decoder::new().decompress_vec(&body).unwrap() == plain);
-        assert_eq!(splice.plain_bytes() as usize, plain.len());
-        assert_eq!(splice.compressed_bytes(), body.len());
-        assert!(splice.into_parts().concat() == body);
         for piece in pieces {
             assert_eq!(first_byte(&compress(piece)), piece.first().copied());
         }

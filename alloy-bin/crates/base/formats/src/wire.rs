@@ -114,7 +114,7 @@ impl<'b> Field<'b> {
     }
 
     /// Returns the value of a double field.
-    pub fn double(self) -> Result<f64, Fault<'b>> {
+    pub(crate) fn double(self) -> Result<f64, Fault<'b>> {
         if let Field::Fixed64(bits) = self {
             Ok(f64::from_bits(bits))
         } else {
@@ -139,7 +139,7 @@ impl<'b> Field<'b> {
 
     /// Appends the values of a repeated field of signed varints. The field is packed, or contains
     /// one value.
-    pub fn signed_integers(self, all: &mut Vec<i64>) -> Result<(), Fault<'b>> {
+    pub(crate) fn signed_integers(self, all: &mut Vec<i64>) -> Result<(), Fault<'b>> {
         let mut packed = match self {
             Field::Bytes(packed) => packed,
             field => {
@@ -155,7 +155,7 @@ impl<'b> Field<'b> {
 
     /// Appends the values of a repeated field of doubles. The field is packed, or contains one
     /// value.
-    pub fn doubles(self, all: &mut Vec<f64>) -> Result<(), Fault<'b>> {
+    pub(crate) fn doubles(self, all: &mut Vec<f64>) -> Result<(), Fault<'b>> {
         let mut packed = match self {
             Field::Bytes(packed) => packed,
             field => {
@@ -225,7 +225,7 @@ pub fn packed_varints(mut packed: &[u8]) -> impl Iterator<Item = Result<u64, Fau
 
 /// Removes a length and the bytes after it from `rest`, and returns these bytes.
 #[inline(always)]
-pub fn delimited_message<'b>(rest: &mut &'b [u8]) -> Result<&'b [u8], Fault<'b>> {
+pub(crate) fn delimited_message<'b>(rest: &mut &'b [u8]) -> Result<&'b [u8], Fault<'b>> {
     let start = *rest;
     let length = varint(rest)?;
     let length = usize::try_from(length)

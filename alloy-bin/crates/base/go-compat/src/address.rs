@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// Splits an address like Go's `net.SplitHostPort`. The host comes without brackets, and both parts may be empty.
-pub fn split_host_port(address: &str) -> Option<(&str, &str)> {
+pub(crate) fn split_host_port(address: &str) -> Option<(&str, &str)> {
     let (host, port) = address.rsplit_once(':')?;
     let host = match host.strip_prefix('[') {
         Some(bracketed) => bracketed.strip_suffix(']')?,

@@ -231,13 +231,8 @@ impl<'b> Attributes<'b> {
             .map(|pair| (text(&pair.name), &pair.value))
     }
 
-    /// Returns true if there are no attributes.
-    pub fn is_empty(&self) -> bool {
-        self.pairs.is_empty()
-    }
-
     /// Returns true if an attribute was added, changed or removed.
-    pub fn is_changed(&self) -> bool {
+    pub(crate) fn is_changed(&self) -> bool {
         self.is_changed
     }
 

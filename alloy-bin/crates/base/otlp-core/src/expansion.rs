@@ -55,11 +55,6 @@ pub fn expanded_otlp_bytes(batch: &OtlpBatch) -> usize {
     Expansion::of(batch.signal, &batch.body, usize::MAX).bytes()
 }
 
-/// Returns true if these bytes are more than `bytes_max`. The message may be unchecked, and is read only as far as necessary.
-pub fn otlp_expands_beyond(signal: Signal, body: &[u8], bytes_max: usize) -> bool {
-    Expansion::of(signal, body, bytes_max).bytes() > bytes_max
-}
-
 /// One pass over a message.
 struct Measure {
     own_bytes_max: usize,

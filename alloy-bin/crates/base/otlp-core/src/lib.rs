@@ -63,7 +63,7 @@ pub use build::{
 };
 pub use edit::{OtlpEditor, OtlpResource, edit_otlp, for_each_otlp_item, for_each_otlp_resource};
 pub use equal_resources::{STREAM_ATTRIBUTES, join_equal_resources};
-pub use expansion::{Expansion, expanded_otlp_bytes, otlp_expands_beyond};
+pub use expansion::{Expansion, expanded_otlp_bytes};
 pub use flaws::{Screened, screen_otlp};
 pub use from_loki::{loki_to_otlp, loki_to_otlp_resources};
 pub use from_prometheus::prometheus_to_otlp;

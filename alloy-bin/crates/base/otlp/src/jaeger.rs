@@ -16,8 +16,6 @@ mod thrift_model;
 
 use std::collections::HashMap;
 
-use bytes::Bytes;
-
 use self::model::{Batch, Process, Reference, Span, Tag, TagValue};
 use alloy_formats::proto::otlp::{
     event, export_request, link, resource, resource_items, scope, scope_items, span, span_kind,
@@ -49,11 +47,6 @@ pub enum JaegerError {
 /// Converts a `PostSpansRequest` in protobuf.
 pub fn jaeger_protobuf_to_otlp(message: &[u8]) -> Result<OtlpBatch, JaegerError> {
     protobuf::read(message).map(to_otlp)
-}
-
-/// Converts a `Batch` in Thrift, as clients send it over HTTP.
-pub fn jaeger_thrift_to_otlp(message: &Bytes) -> Result<OtlpBatch, JaegerError> {
-    thrift_model::read_batch(message, thrift::VALUES_MAX).map(to_otlp)
 }
 
 /// Does the same in about `bytes_max` bytes of memory beside copies of the texts. Returns `None` if they are not enough.

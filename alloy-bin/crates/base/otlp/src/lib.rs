@@ -7,6 +7,6 @@ mod zipkin;
 
 pub use jaeger::{
     JaegerError, ThriftProtocol, jaeger_packet_to_otlp, jaeger_protobuf_to_otlp,
-    jaeger_thrift_to_otlp, jaeger_thrift_within,
+    jaeger_thrift_within,
 };
 pub use zipkin::{ZipkinError, zipkin_json_to_otlp, zipkin_protobuf_to_otlp};

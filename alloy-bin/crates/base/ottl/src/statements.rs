@@ -165,7 +165,8 @@ impl Statements {
     }
 
     /// Returns the context of the statements.
-    pub fn context(&self) -> Context {
+    #[cfg(test)]
+    pub(crate) fn context(&self) -> Context {
         self.context
     }
 

@@ -17,10 +17,10 @@ mod detection;
 #[cfg(feature = "kubernetes")]
 mod kubernetes_access;
 mod matching;
-pub mod ottl;
+mod ottl;
 #[cfg(feature = "kubernetes")]
 mod pods;
-pub mod processing;
+mod processing;
 pub mod processor_attributes;
 pub mod processor_batch;
 pub mod processor_filter;

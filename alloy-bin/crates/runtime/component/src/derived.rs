@@ -23,7 +23,7 @@ impl<T> Derived<T> {
     }
 
     /// Returns the targets with their results, which may be changed.
-    pub fn entries_mut(&mut self) -> impl Iterator<Item = (&SharedTarget, &mut T)> {
+    pub(crate) fn entries_mut(&mut self) -> impl Iterator<Item = (&SharedTarget, &mut T)> {
         self.0.iter_mut().map(|(target, result)| (&*target, result))
     }
 

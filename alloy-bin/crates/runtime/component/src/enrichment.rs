@@ -89,7 +89,7 @@ impl Enrichment {
     }
 
     /// Returns the batch with the labels of the targets.
-    pub fn enrich<B: Labelled>(&self, batch: &B) -> B {
+    pub(crate) fn enrich<B: Labelled>(&self, batch: &B) -> B {
         batch.with_labels(|labels| {
             let new = self.apply(|name| labels.get(name), || labels.iter());
             new.unwrap_or_else(|| labels.clone())

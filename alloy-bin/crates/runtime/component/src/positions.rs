@@ -28,7 +28,7 @@ const KEPT_S: u64 = 24 * 3600;
 const LAST_SAVE_MAX: Duration = Duration::from_secs(10);
 
 /// The positions of one component, by the key of the source that they belong to.
-pub struct Saved<P> {
+pub(crate) struct Saved<P> {
     folder: PathBuf,
     entries: BTreeMap<String, Entry<P>>,
     is_dirty: bool,
@@ -73,7 +73,7 @@ fn to_json(stored: &BTreeMap<String, Stored>) -> Vec<u8> {
 impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Saved<P> {
     /// Loads the saved positions. If some or all cannot be read, this is logged, and the error is
     /// returned with the others.
-    pub fn load(folder: &Path) -> (Self, Option<String>) {
+    pub(crate) fn load(folder: &Path) -> (Self, Option<String>) {
         let path = folder.join(FILE);
         let read = storage::load(&path, WITHOUT_FILE, |text| {
             serde_json::from_slice::<BTreeMap<String, Stored>>(&text).ok()
@@ -110,7 +110,7 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Saved
     }
 
     /// Returns a position.
-    pub fn get(&self, key: &str) -> Option<&P> {
+    pub(crate) fn get(&self, key: &str) -> Option<&P> {
         self.entries.get(key).map(|entry| &entry.position)
     }
 
@@ -122,7 +122,7 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Saved
     }
 
     /// Sets a position. The receivers must have accepted all data before it.
-    pub fn set(&mut self, key: &str, position: P) {
+    pub(crate) fn set(&mut self, key: &str, position: P) {
         let entry = Entry {
             position,
             needed_s: now_s(),
@@ -133,7 +133,7 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Saved
     }
 
     /// Keeps the positions of sources that are still read, even if they have no new data.
-    pub fn keep(&mut self, keys: impl IntoIterator<Item: AsRef<str>>) {
+    pub(crate) fn keep(&mut self, keys: impl IntoIterator<Item: AsRef<str>>) {
         for key in keys {
             if let Some(entry) = self.entries.get_mut(key.as_ref()) {
                 entry.needed_s = now_s();
@@ -143,7 +143,7 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Saved
 
     /// Starts to save the positions if they have changed and no other save is running. Returns an
     /// error if the last save has failed.
-    pub async fn start_save(&mut self, fanout: &Fanout<LogBatch>) -> io::Result<()> {
+    pub(crate) async fn start_save(&mut self, fanout: &Fanout<LogBatch>) -> io::Result<()> {
         if self.task.as_ref().is_some_and(|task| !task.is_finished()) {
             return Ok(());
         }
@@ -168,7 +168,7 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Saved
     }
 
     /// Saves the positions for the last time.
-    pub async fn finish(mut self, fanout: &Fanout<LogBatch>) {
+    pub(crate) async fn finish(mut self, fanout: &Fanout<LogBatch>) {
         let last_save = async {
             // After an error, the save is repeated once immediately.
             let _ = self.end_save().await;

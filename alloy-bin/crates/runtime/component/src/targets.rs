@@ -165,14 +165,6 @@ impl<T: Clone> MadeOf<T> {
         let all = all.collect();
         (MadeOf(known), all)
     }
-
-    /// Returns a target whose result is the wanted one.
-    pub fn find(&self, is_wanted: impl Fn(&T) -> bool) -> Option<SharedTarget> {
-        self.0
-            .values()
-            .find(|(_, made)| is_wanted(made))
-            .map(|(target, _)| target.clone())
-    }
 }
 
 /// Returns the values of these targets. Targets that were there before keep the same values, so

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::{EndpointBlock, Error, Options, Outbox, Piece, WhenFull};
+use super::{EndpointBlock, Options, Outbox, Piece, WhenFull};
 use crate::cluster::file_order::FileOrder;
 use crate::wal::backlog::{Backlog, Hindrance};
 use crate::wal::unowned::Unowned;
@@ -107,17 +107,6 @@ impl<X> Group<X> {
     /// The endpoints.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &(Outbox, X)> {
         self.members.iter()
-    }
-
-    /// Stores the same pieces in the log of every endpoint; see [`Group::store`].
-    pub async fn accept_all(&self, pieces: &[Piece]) -> Result<(), Error> {
-        self.store("", |_| pieces)
-            .await
-            .map_err(|error| match error {
-                ConsumeError::Full { reason, .. } => Error::Full(reason),
-                ConsumeError::Closed { reason, .. } => Error::Failed(reason),
-                other => Error::Failed(other.to_string()),
-            })
     }
 
     /// Stores a batch in the logs of all endpoints, or of none. `pieces` returns its records for the endpoint with this

@@ -102,7 +102,7 @@ impl EndpointMetrics {
     }
 
     /// Writes the number of refused items for each reason that has occurred.
-    pub fn collect_rejected(&self, page: &mut Page, name: &str, labels: &[(&str, &str)]) {
+    pub(crate) fn collect_rejected(&self, page: &mut Page, name: &str, labels: &[(&str, &str)]) {
         for (reason, count) in Rejection::ALL.iter().zip(&self.rejected_by_reason) {
             let count = count.load(Ordering::Relaxed);
             if count > 0 || *reason == Rejection::OutOfOrder {

@@ -75,7 +75,7 @@ impl Authorities {
     }
 
     /// Returns a verifier for clients, which checks servers.
-    pub fn server_verifier(
+    pub(crate) fn server_verifier(
         self,
         provider: Arc<CryptoProvider>,
     ) -> anyhow::Result<Arc<dyn ServerCertVerifier>> {

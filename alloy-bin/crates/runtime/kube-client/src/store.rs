@@ -155,7 +155,7 @@ impl<T: Object> Store<T> {
     }
 
     /// Returns the counters for the changes of objects.
-    pub fn tally(&self) -> &Tally {
+    pub(crate) fn tally(&self) -> &Tally {
         &self.inner.tally
     }
 }

@@ -302,7 +302,7 @@ impl Destination {
     }
 
     /// Waits until the other members know this member's backlog, for at most a second.
-    pub async fn announce(&self) {
+    pub(crate) async fn announce(&self) {
         let lease = self.member.network().map(|peers| peers.cluster.lease());
         self.core.dispatch(&self.member, |dispatcher, now| {
             if let Some(lease) = &lease {

@@ -49,9 +49,9 @@ pub enum Compression {
 pub(super) struct TooLarge(pub(super) usize);
 
 /// A target's page as it was received.
-pub struct Fetched {
+pub(crate) struct Fetched {
     /// The value of `Content-Type`.
-    pub content_type: Option<String>,
+    pub(crate) content_type: Option<String>,
     body: Vec<u8>,
     is_gzip: bool,
     /// Another value of `Content-Encoding`. Prometheus ignores it, so it is an error only if the page cannot be read.
@@ -164,7 +164,13 @@ impl Fetcher {
     }
 
     /// Gets the page. The error is a human-readable text.
-    pub async fn fetch(&self, url: &Uri, accept: &str, limits: &Limits) -> anyhow::Result<Fetched> {
+    #[cfg(test)]
+    pub(crate) async fn fetch(
+        &self,
+        url: &Uri,
+        accept: &str,
+        limits: &Limits,
+    ) -> anyhow::Result<Fetched> {
         let kept = self.keep_request(url, accept, limits)?;
         let getting = self.get(url, accept, limits, &kept, 0);
         in_time(limits, Duration::ZERO, getting).await?

@@ -72,7 +72,7 @@ impl Durations {
 
 impl ScrapeMetrics {
     /// Records the time between two scrapes of a target. `interval` is the configured one.
-    pub fn interval(&self, interval: Duration, took: Duration) {
+    pub(crate) fn interval(&self, interval: Duration, took: Duration) {
         let mut intervals = self
             .intervals
             .lock()

@@ -46,7 +46,7 @@ pub(crate) use alloy_relabel::Renames;
 /// The reason why a page was refused.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum PageError {
+pub(crate) enum PageError {
     /// The page does not have the text format of its content type.
     #[error("cannot read the page")]
     Format(#[from] ParseError),

@@ -34,7 +34,7 @@ const DISTANCE_MAX: usize = 4096 / ENTRY_BYTES;
 
 /// The file, and the position of each target in it.
 #[derive(Debug)]
-pub struct SlotFile {
+pub(crate) struct SlotFile {
     file: File,
     folder: PathBuf,
     places: Mutex<Places>,
@@ -53,7 +53,7 @@ impl SlotFile {
     /// Opens the file in the folder. If necessary, the folder and the file are created, which needs
     /// no disk space. The places of damaged entries, and of targets that had no slot for
     /// `forget_after_ms`, are used again.
-    pub fn open(folder: &Path, now_ms: i64, forget_after_ms: i64) -> io::Result<Self> {
+    pub(crate) fn open(folder: &Path, now_ms: i64, forget_after_ms: i64) -> io::Result<Self> {
         std::fs::create_dir_all(folder)?;
         let path = folder.join("slots");
         let bytes = read_intact(&path);
@@ -92,12 +92,13 @@ impl SlotFile {
     }
 
     /// The last slot of the target that was taken before the restart.
-    pub fn last_life(&self, key: u64) -> Option<i64> {
+    pub(crate) fn last_life(&self, key: u64) -> Option<i64> {
         self.slots_of_last_run.get(&key).copied()
     }
 
     /// Saves that the target's slot is taken.
-    pub fn note(&self, key: u64, slot_ms: i64) -> io::Result<()> {
+    #[cfg(test)]
+    pub(crate) fn note(&self, key: u64, slot_ms: i64) -> io::Result<()> {
         self.note_all([(key, slot_ms)])
     }
 
@@ -115,7 +116,8 @@ impl SlotFile {
     }
 
     /// Frees the entry of a target that was removed or that another member scrapes now.
-    pub fn forget(&self, key: u64) -> io::Result<()> {
+    #[cfg(test)]
+    pub(crate) fn forget(&self, key: u64) -> io::Result<()> {
         self.forget_all([key])
     }
 

@@ -80,7 +80,7 @@ impl Slots {
     /// The time of the samples of a scrape that begins at `now_ms`. This is the slot's time, unless
     /// the scrape begins later than planned by more than 1 % of the interval. Then the slot's time would be
     /// too far from the time of the measurement, and `rate()` would show a dip and a spike.
-    pub fn sample_time(self, slot_ms: i64, now_ms: i64) -> i64 {
+    pub(crate) fn sample_time(self, slot_ms: i64, now_ms: i64) -> i64 {
         /// The smallest tolerance: timers and a busy machine are late by some milliseconds,
         /// whatever the interval is.
         const TOLERANCE_MS_MIN: i64 = 10;
@@ -124,7 +124,7 @@ impl Slots {
     }
 
     /// Milliseconds between two slots.
-    pub fn interval_ms(self) -> i64 {
+    pub(crate) fn interval_ms(self) -> i64 {
         self.interval_ms
     }
 }

@@ -8,11 +8,12 @@
 //! | `target_scraper.rs` | a page -> a batch |
 //! | `page_request.rs` | the request |
 //! | `ended.rs` | the state that passes from one run to the next |
-//! | `live.rs` | a run of a single target, for other programs |
+//! | `live.rs` | a run of a single target, for tests |
 //! | `preview.rs`, `given_page.rs` | scrapes outside the slots |
 
 mod ended;
 pub(crate) mod given_page;
+#[cfg(test)]
 mod live;
 mod page_request;
 mod preview;
@@ -29,13 +30,12 @@ use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 pub use self::ended::{Before, Ended, Series};
-pub use self::live::live;
 pub(crate) use self::preview::preview;
 pub(crate) use self::scrape::Scrape;
 pub use self::scraped::Outcome;
 pub(crate) use self::scraped::{NoteSlots, Scraped, TakenSlot};
 use self::target_scraper::TargetScraper;
-pub use self::target_scraper::can_scrape;
+pub(crate) use self::target_scraper::can_scrape;
 pub(crate) use self::target_scraper::markers_of_copy;
 use super::fetch::Fetcher;
 use super::known_series::KnownSeries;

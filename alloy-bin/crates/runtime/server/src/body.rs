@@ -210,7 +210,7 @@ impl RequestLimits {
     }
 
     /// Gives `forwarding` the time that a request has after its body has arrived.
-    pub async fn in_time<T>(
+    pub(crate) async fn in_time<T>(
         &self,
         forwarding: impl Future<Output = Result<T, Refusal>>,
     ) -> Result<T, Refusal> {

@@ -141,7 +141,7 @@ pub struct RequestMetrics {
 
 impl RequestMetrics {
     /// Measures the time of an answer.
-    pub async fn measure(&self, answer: impl Future<Output = Response>) -> Response {
+    pub(crate) async fn measure(&self, answer: impl Future<Output = Response>) -> Response {
         let begun = Instant::now();
         self.in_flight.fetch_add(1, Relaxed);
         // The future is dropped if the sender closes the connection.

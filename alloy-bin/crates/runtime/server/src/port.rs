@@ -194,7 +194,12 @@ impl Port {
     }
 
     /// Serves requests on a port that is open already.
-    pub async fn serve_on(&self, listener: Listener, router: Router, stop: CancellationToken) {
+    pub(crate) async fn serve_on(
+        &self,
+        listener: Listener,
+        router: Router,
+        stop: CancellationToken,
+    ) {
         self.opening.end();
         self.health.ok();
         self.announce(&listener);

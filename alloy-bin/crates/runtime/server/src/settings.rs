@@ -64,7 +64,7 @@ pub(super) struct Filter {
 
 impl HttpBlock {
     /// Returns true if a client needs neither a certificate nor a password.
-    pub fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         let asks = |tls: &TlsBlock| tls.client_auth == ClientAuth::Required;
         self.auth.is_none() && !self.tls.as_ref().is_some_and(asks)
     }

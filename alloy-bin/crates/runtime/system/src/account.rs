@@ -179,7 +179,8 @@ impl Account {
 
     /// Runs `work`, in which the component takes a batch of the current account, and balances the batch. `refusal` is
     /// the reason under which an error is counted, unless a later component has caused it.
-    pub async fn take<E: Display>(
+    #[cfg(test)]
+    pub(crate) async fn take<E: Display>(
         &self,
         items: u64,
         refusal: &Reason,

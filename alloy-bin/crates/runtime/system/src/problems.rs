@@ -198,11 +198,6 @@ impl Condition {
             .is_some()
     }
 
-    /// True between [`Condition::raise`] and [`Condition::clear`].
-    pub fn is_raised(&self) -> bool {
-        lock(&self.0).is_some()
-    }
-
     /// Returns the detail of the fault while it is raised.
     pub fn detail(&self) -> Option<String> {
         let (account, number) = lock(&self.0).clone()?;

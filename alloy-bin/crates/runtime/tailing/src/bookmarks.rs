@@ -154,7 +154,7 @@ impl Bookmarks {
     /// The times of a file only grow, even when it is rotated or truncated, so they show which
     /// position is newer. If the journal is older than the bookmarks, it could no longer be
     /// written.
-    pub fn recover(&mut self, noted: Vec<Noted>) {
+    pub(crate) fn recover(&mut self, noted: Vec<Noted>) {
         let is_news = |noted: &Noted| match self.files.get(&noted.key) {
             Some(saved) if path_hash(&saved.path) == noted.path_hash => {
                 noted.position != saved.position && noted.position.last_ns >= saved.position.last_ns
@@ -168,7 +168,7 @@ impl Bookmarks {
     }
 
     /// Returns the positions that [`Bookmarks::recover`] added and that are not replaced yet.
-    pub fn recovered(&self) -> impl ExactSizeIterator<Item = Noted> {
+    pub(crate) fn recovered(&self) -> impl ExactSizeIterator<Item = Noted> {
         self.recovered.values().copied()
     }
 
@@ -255,26 +255,6 @@ impl Bookmarks {
         }
     }
 
-    /// Returns the positions to save, if anything has changed since the last call. Positions that
-    /// nobody has followed for a week are dropped.
-    pub fn poll_save(&mut self, now_s: u64) -> Option<Snapshot> {
-        self.poll_save_following([], now_s)
-    }
-
-    /// Like [`Bookmarks::poll_save`]. The positions of the files that are followed now are kept, however long these have been quiet.
-    pub fn poll_save_following(
-        &mut self,
-        followed: impl IntoIterator<Item = u64>,
-        now_s: u64,
-    ) -> Option<Snapshot> {
-        if !self.is_changed {
-            return None;
-        }
-        self.mark_followed(followed, now_s);
-        self.files.retain(|_, bookmark| !bookmark.is_old(now_s));
-        Some(self.whole())
-    }
-
     /// Returns what has to be saved, if anything has changed since the last call. No position is dropped.
     ///
     /// The snapshot has only the changes, until these add up to as many as there are bookmarks. So on average a change
@@ -339,7 +319,7 @@ impl Bookmarks {
     }
 
     /// Handles a snapshot that could not be saved: the next snapshot contains its positions too.
-    pub fn handle_failed_save(&mut self) {
+    pub(crate) fn handle_failed_save(&mut self) {
         self.is_changed = true;
         self.base = None;
     }
@@ -365,7 +345,7 @@ fn newer(saved: Option<&Bookmark>, noted: Option<&Noted>) -> Option<Position> {
 
 /// Positions to save.
 #[derive(Debug)]
-pub struct Snapshot {
+pub(crate) struct Snapshot {
     files: Files,
     generation: String,
     scope: Scope,
@@ -402,7 +382,7 @@ impl Snapshot {
     ///
     /// # Errors
     /// Fails if the system reports an error; the old file is then unchanged.
-    pub fn save(&self, folder: &Path) -> io::Result<()> {
+    pub(crate) fn save(&self, folder: &Path) -> io::Result<()> {
         let is_shared = match &self.scope {
             Scope::Whole { is_shared } => *is_shared,
             Scope::Changes { removed } => {

@@ -61,7 +61,7 @@ impl Limits {
     }
 
     /// Returns the maximum length of a line in bytes.
-    pub fn line_bytes_max(&self) -> usize {
+    pub(crate) fn line_bytes_max(&self) -> usize {
         self.line_bytes_max
     }
 }
@@ -198,7 +198,7 @@ impl Follower {
     }
 
     /// Makes the next batch repeat an earlier one: it gets the same end and the same timestamps.
-    pub fn handle_intent(&mut self, intent: Intent) {
+    pub(crate) fn handle_intent(&mut self, intent: Intent) {
         self.position.intent = Some(intent);
     }
 
@@ -237,12 +237,12 @@ impl Follower {
 
     /// Returns true if the bytes before the position have to be compared, because more is delivered
     /// than the fingerprint covers.
-    pub fn has_preceding(&self) -> bool {
+    pub(crate) fn has_preceding(&self) -> bool {
         self.position.offset > Fingerprint::BYTES_MAX as u64
     }
 
     /// Handles the current last bytes before the position, [`Preceding::BYTES`] of them.
-    pub fn handle_preceding(&mut self, bytes: &[u8]) -> Growth {
+    pub(crate) fn handle_preceding(&mut self, bytes: &[u8]) -> Growth {
         let preceding = Preceding::of(bytes);
         if self
             .position
@@ -259,24 +259,24 @@ impl Follower {
 
     /// Handles a write to a place where the file had other bytes before: everything after the
     /// position is read again.
-    pub fn handle_overwritten(&mut self) {
+    pub(crate) fn handle_overwritten(&mut self) {
         (self.tried, self.nuls_to) = (self.position.offset, self.position.offset);
     }
 
     /// Returns true if NUL bytes follow the position.
-    pub fn has_nuls(&self) -> bool {
+    pub(crate) fn has_nuls(&self) -> bool {
         self.nuls_to > self.position.offset
     }
 
     /// Returns the offset of the hole that was read last, if the caller has to find out what
     /// follows it. The answer goes to [`Follower::handle_hole`].
-    pub fn poll_hole(&self) -> Option<u64> {
+    pub(crate) fn poll_hole(&self) -> Option<u64> {
         self.hole
     }
 
     /// Handles the offset of the first byte after the hole that is not NUL. `None` means that there
     /// is none, so that a program may still write into the hole.
-    pub fn handle_hole(&mut self, behind: Option<u64>) {
+    pub(crate) fn handle_hole(&mut self, behind: Option<u64>) {
         let to = self
             .text
             .whole_characters(behind.unwrap_or(self.size).min(self.size));
@@ -289,7 +289,7 @@ impl Follower {
     }
 
     /// Returns true if a file that begins with these bytes may be the one that was read so far.
-    pub fn continues(&self, head: &[u8]) -> bool {
+    pub(crate) fn continues(&self, head: &[u8]) -> bool {
         self.position.fingerprint.matches(head)
     }
 
@@ -326,7 +326,7 @@ impl Follower {
 
     /// Works like [`Follower::handle_read`], but returns at most `lines_max` lines. The rest is
     /// read again.
-    pub fn handle_read_of(
+    pub(crate) fn handle_read_of(
         &mut self,
         bytes: &Bytes,
         ending: Ending,
@@ -427,7 +427,7 @@ impl Follower {
     }
 
     /// Moves the position to `to`, the end of the NUL bytes after it.
-    pub fn pass_nuls(&mut self, to: u64) {
+    pub(crate) fn pass_nuls(&mut self, to: u64) {
         let passed = usize::try_from(to - self.position.offset)
             .unwrap_or(usize::MAX)
             .min(Preceding::BYTES);
@@ -449,7 +449,7 @@ impl Follower {
 
     /// Returns true if the range that was read can grow with the file, because the block has room
     /// for more.
-    pub fn has_room_behind(&self, bytes: &Bytes) -> bool {
+    pub(crate) fn has_room_behind(&self, bytes: &Bytes) -> bool {
         bytes.len() < self.block_bytes
     }
 
@@ -467,19 +467,19 @@ impl Follower {
 
     /// Returns true if the next batch was offered before the agent or the file's owner changed, and
     /// has to be offered again unchanged.
-    pub fn is_repeated(&self) -> bool {
+    pub(crate) fn is_repeated(&self) -> bool {
         self.position.intent.is_some()
     }
 
     /// Handles lines that the receivers want later: all of them are read again when the file has
     /// grown.
-    pub fn handle_put_off(&mut self, bytes: &Bytes) {
+    pub(crate) fn handle_put_off(&mut self, bytes: &Bytes) {
         self.position.intent = None;
         self.tried = self.position.offset + bytes.len() as u64;
     }
 
     /// Makes the lines that were put off readable again although the file has not grown.
-    pub fn handle_waited(&mut self) {
+    pub(crate) fn handle_waited(&mut self) {
         self.tried = self.position.offset;
     }
 

@@ -61,7 +61,7 @@ pub struct Preceding(
 
 impl Preceding {
     /// The number of bytes that the hash covers.
-    pub const BYTES: usize = 256;
+    pub(crate) const BYTES: usize = 256;
 
     /// The bit that marks a saved number as such a hash. The hash is saved in the field of the
     /// device, and device numbers do not need this bit. JSON tools keep numbers up to 2^53 exact.

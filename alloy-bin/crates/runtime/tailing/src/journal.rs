@@ -49,16 +49,16 @@ const SLOTS_MAX: u32 = 1 << 18;
 
 /// The identity of one boot of one machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Boot(String);
+pub(crate) struct Boot(String);
 
 impl Boot {
     /// Returns the current boot as the kernel names it, or `None` if the kernel does not name it.
-    pub fn current() -> Option<Self> {
+    pub(crate) fn current() -> Option<Self> {
         Boot::new(&fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?)
     }
 
     /// Creates a boot with that name: a UUID, or any other word of at most 64 characters.
-    pub fn new(name: &str) -> Option<Self> {
+    pub(crate) fn new(name: &str) -> Option<Self> {
         let name = name.trim();
         let is_word =
             (1..=64).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_graphic());
@@ -76,13 +76,13 @@ impl Boot {
 
 /// A position in the journal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Noted {
+pub(crate) struct Noted {
     /// The file's key.
-    pub key: u64,
+    pub(crate) key: u64,
     /// The XXH64 hash of the file's path.
-    pub path_hash: u64,
+    pub(crate) path_hash: u64,
     /// The position up to which the file is delivered, and the batch that was in progress.
-    pub position: Position,
+    pub(crate) position: Position,
 }
 
 /// Returns the hash that identifies a path in the journal.
@@ -92,7 +92,7 @@ pub(super) fn path_hash(path: &str) -> u64 {
 
 /// The journal of one component.
 #[derive(Debug)]
-pub struct Journal {
+pub(crate) struct Journal {
     inner: Mutex<Inner>,
 }
 
@@ -125,7 +125,7 @@ impl Journal {
     ///
     /// # Errors
     /// Fails if the system reports an error.
-    pub fn load(folder: &Path, boot: &Boot) -> io::Result<Vec<Noted>> {
+    pub(crate) fn load(folder: &Path, boot: &Boot) -> io::Result<Vec<Noted>> {
         let path = folder.join(FILE);
         let effect = "earlier positions are used; lines may be sent again";
         let has_header = |bytes: &Vec<u8>| {
@@ -164,7 +164,7 @@ impl Journal {
     ///
     /// # Errors
     /// Fails if the system reports an error; the old journal is then unchanged.
-    pub fn create(
+    pub(crate) fn create(
         folder: &Path,
         boot: &Boot,
         noted: impl IntoIterator<Item = Noted>,
@@ -204,13 +204,13 @@ impl Journal {
     /// # Errors
     /// Fails if the system reports an error or all slots are in use; earlier entries are then
     /// unchanged.
-    pub fn note(&self, noted: Noted) -> io::Result<()> {
+    pub(crate) fn note(&self, noted: Noted) -> io::Result<()> {
         self.lock().note(noted)
     }
 
     /// Releases the slots of files that are no longer followed, once their last position is saved
     /// elsewhere.
-    pub fn release(&self, keys: impl IntoIterator<Item = u64>) {
+    pub(crate) fn release(&self, keys: impl IntoIterator<Item = u64>) {
         let mut inner = self.lock();
         for key in keys {
             let slot = inner.slots.remove(&key);

@@ -51,14 +51,8 @@ metrics! {
 }
 
 impl Metrics {
-    /// Returns the paths that are followed with their counters, for exporting.
-    pub fn files(&self) -> Vec<(String, Arc<FileMetrics>)> {
-        let text = |(path, file): (Arc<Path>, _)| (path_to_text(&path).into_owned(), file);
-        self.shared_files().into_iter().map(text).collect()
-    }
-
     /// Does the same as [`Metrics::files`] without a copy of each path.
-    fn shared_files(&self) -> Vec<(Arc<Path>, Arc<FileMetrics>)> {
+    pub(crate) fn files(&self) -> Vec<(Arc<Path>, Arc<FileMetrics>)> {
         self.lock()
             .iter()
             .map(|(path, (_, file))| (Arc::clone(path), Arc::clone(file)))
@@ -95,7 +89,7 @@ impl Metrics {
 
 impl Metrics {
     fn collect_files(&self, page: &mut Page) {
-        for (path, file) in self.shared_files() {
+        for (path, file) in self.files() {
             page.labelled(&[("path", &path_to_text(&path))], |page| file.collect(page));
         }
     }

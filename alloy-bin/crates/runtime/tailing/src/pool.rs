@@ -78,15 +78,15 @@ const QUIET_OPEN_MAX: usize = 256;
 
 /// The settings of a pool.
 #[derive(Debug, Clone)]
-pub struct PoolOptions {
+pub(crate) struct PoolOptions {
     /// The interval at which a file that changes is checked.
-    pub poll_min: Duration,
+    pub(crate) poll_min: Duration,
     /// The longest interval between checks: it doubles up to this value while the file does not change.
-    pub poll_max: Duration,
+    pub(crate) poll_max: Duration,
     /// The delay between finding a file and reading it for the first time.
-    pub initial_delay: Duration,
+    pub(crate) initial_delay: Duration,
     /// The settings for reading a file.
-    pub reading: Reading,
+    pub(crate) reading: Reading,
 }
 
 /// A file to follow.
@@ -98,9 +98,9 @@ pub struct Source {
     pub labels: Labels,
 }
 
-/// An event that [`Pool::next`] returns.
+/// An event that the pool reports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Event {
+pub(crate) enum Event {
     /// The position of a file has changed: a batch is being offered, or was accepted.
     Progress {
         /// The file's key.
@@ -131,7 +131,7 @@ pub(crate) enum Report {
 }
 
 /// Follows many files and delivers their lines.
-pub struct Pool {
+pub(crate) struct Pool {
     shared: Arc<Shared>,
     /// The files by key. They are boxed, because a map of large values is half empty.
     files: BTreeMap<u64, Box<File>>,
@@ -179,8 +179,8 @@ struct File {
 }
 
 impl Pool {
-    /// Creates an empty pool. It works while [`Pool::next`] is polled.
-    pub fn new(
+    /// Creates an empty pool. It works while [`Pool::next_report`] is polled.
+    pub(crate) fn new(
         id: Arc<str>,
         options: PoolOptions,
         fanout: Fanout<LogBatch>,
@@ -227,7 +227,7 @@ impl Pool {
 
     /// Follows a file from `begin` on. After its first batch come `repeats`. Batches have `period` in their origin if
     /// others may have to read them again. A known key keeps its position and gets the new labels.
-    pub fn start(
+    pub(crate) fn start(
         &mut self,
         key: u64,
         source: Source,
@@ -272,7 +272,7 @@ impl Pool {
     }
 
     /// Stops following a file after the current batch. [`Event::Stopped`] follows, even for an unknown key.
-    pub fn stop(&mut self, key: u64) {
+    pub(crate) fn stop(&mut self, key: u64) {
         let Some(file) = self.files.get_mut(&key) else {
             self.stopped.push_back(Event::Stopped {
                 key,
@@ -286,7 +286,7 @@ impl Pool {
     }
 
     /// Stops following a file when its rest is read, or if it was rotated from its path, when it is quiet. [`Event::Stopped`] follows.
-    pub fn finish(&mut self, key: u64) {
+    pub(crate) fn finish(&mut self, key: u64) {
         match self.files.get_mut(&key) {
             Some(file) => {
                 file.leaving = Leaving::WhenRead(Instant::now() + FINISH_MAX);
@@ -296,15 +296,8 @@ impl Pool {
         }
     }
 
-    /// Returns true if the pool follows the key and is not about to stop.
-    pub fn follows(&self, key: u64) -> bool {
-        self.files
-            .get(&key)
-            .is_some_and(|file| file.leaving == Leaving::No)
-    }
-
     /// Uses these settings and receivers from now on. The new receivers also get batches that the old ones refuse.
-    pub fn reconfigure(&mut self, options: PoolOptions, fanout: Fanout<LogBatch>) {
+    pub(crate) fn reconfigure(&mut self, options: PoolOptions, fanout: Fanout<LogBatch>) {
         self.shared = Arc::new(Shared {
             options,
             fanout,
@@ -321,7 +314,7 @@ impl Pool {
     }
 
     /// Stops following all files, as [`Pool::stop`] does.
-    pub fn stop_all(&mut self) {
+    pub(crate) fn stop_all(&mut self) {
         let keys: Vec<u64> = self.files.keys().copied().collect();
         for key in keys {
             self.stop(key);
@@ -329,17 +322,8 @@ impl Pool {
     }
 
     /// Returns true if no file is followed any more and all events were returned.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.files.is_empty() && self.stopped.is_empty() && self.events.is_empty()
-    }
-
-    /// Works until there is an event to return. Cancelling it is safe.
-    pub async fn next(&mut self) -> Event {
-        loop {
-            if let Report::Event(event) = self.next_report().await {
-                return event;
-            }
-        }
     }
 
     /// Works until there is something to report. Cancelling it is safe.
@@ -587,7 +571,7 @@ impl Pool {
     /// Remembers that an earlier instance of the component has read a file of this source up to
     /// `position`. If the file was rotated since then and its new name is also a source, it is not
     /// read again under that name.
-    pub fn remember(&self, source: &Source, position: Position) {
+    pub(crate) fn remember(&self, source: &Source, position: Position) {
         Claims::new(Arc::clone(&self.ledger), &source.labels, &source.path).remember(position);
     }
 

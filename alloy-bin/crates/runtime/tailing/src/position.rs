@@ -108,7 +108,7 @@ impl Position {
     pub(super) const ENCODED_BYTES: usize = 1 + 16 + 12 + 8 + 8 + 1 + 16;
 
     /// Returns the beginning of that file.
-    pub fn beginning(identity: Identity, last_ns: i64) -> Self {
+    pub(crate) fn beginning(identity: Identity, last_ns: i64) -> Self {
         Position {
             identity,
             last_ns,

@@ -10,7 +10,7 @@ use alloy_component::Unfinished;
 use alloy_component::log_source::Question;
 
 /// A function that returns the lines of a chunk that the receivers prefer to get later.
-pub type Ask<'a> = &'a dyn Fn(&Chunk) -> Option<Unfinished>;
+pub(crate) type Ask<'a> = &'a dyn Fn(&Chunk) -> Option<Unfinished>;
 
 /// The number of lines at the end of a full block that the receivers see first. Asking about all lines would run the
 /// stages twice for a whole backlog.

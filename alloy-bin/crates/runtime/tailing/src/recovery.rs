@@ -8,20 +8,20 @@ use super::{Bookmarks, Boot, Journal, LoadError};
 
 /// The data with which a component starts.
 #[derive(Debug)]
-pub struct Recovery {
+pub(crate) struct Recovery {
     /// The positions up to which files are delivered.
-    pub bookmarks: Bookmarks,
+    pub(crate) bookmarks: Bookmarks,
     /// The reason why existing saved bookmarks cannot be read.
-    pub lost: Option<LoadError>,
+    pub(crate) lost: Option<LoadError>,
     /// A new journal. It begins with the positions that the previous process recorded after its
     /// last save, so they survive a crash at any moment. `None` if the kernel does not name the
     /// boot, because it is then impossible to know when the journal is valid.
-    pub journal: io::Result<Option<Journal>>,
+    pub(crate) journal: io::Result<Option<Journal>>,
 }
 
 impl Recovery {
     /// Reads the files in the folder. Blocks.
-    pub fn open(folder: &Path, boot: Option<&Boot>) -> Self {
+    pub(crate) fn open(folder: &Path, boot: Option<&Boot>) -> Self {
         let (mut bookmarks, lost) = match Bookmarks::load(folder) {
             Ok(bookmarks) => (bookmarks, None),
             Err(error) => (Bookmarks::default(), Some(error)),
@@ -95,7 +95,7 @@ mod tests {
                     followed_s: 1,
                 },
             );
-            if let Some(snapshot) = self.bookmarks.poll_save(1) {
+            if let Some(snapshot) = self.bookmarks.poll_whole(1) {
                 snapshot.save(folder.path()).unwrap();
             }
         }

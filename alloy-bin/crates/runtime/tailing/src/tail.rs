@@ -85,7 +85,7 @@ pub enum Step {
 
 /// Follows one path.
 #[derive(Debug)]
-pub struct Tail {
+pub(crate) struct Tail {
     /// All files of a pool share the settings.
     reading: Arc<Reading>,
     state: State,
@@ -235,12 +235,12 @@ impl Tail {
     }
 
     /// Returns the number of the current or next batch, starting at 0.
-    pub fn sequence(&self) -> u64 {
+    pub(crate) fn sequence(&self) -> u64 {
         self.accepted
     }
 
     /// Returns the path.
-    pub fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.claims.path
     }
 
@@ -249,7 +249,7 @@ impl Tail {
     }
 
     /// Returns the position up to which the file is delivered, or `None` if no file was opened yet.
-    pub fn position(&self) -> Option<Position> {
+    pub(crate) fn position(&self) -> Option<Position> {
         match &self.state {
             State::Open(open) => Some(open.position()),
             State::Closed(Begin::At(position)) => Some(*position),
@@ -326,7 +326,12 @@ impl Tail {
     /// # Errors
     /// Fails if the system reports an error for the file. Delivered lines are not affected, and the
     /// next step tries again.
-    pub fn step(&mut self, now: Instant, now_ns: i64, ask: Option<Ask<'_>>) -> io::Result<Step> {
+    pub(crate) fn step(
+        &mut self,
+        now: Instant,
+        now_ns: i64,
+        ask: Option<Ask<'_>>,
+    ) -> io::Result<Step> {
         let step = self.try_step(now, now_ns, ask);
         self.close_if_stale(step)
     }
@@ -525,7 +530,7 @@ impl Tail {
     ///
     /// # Errors
     /// See [`Tail::step`].
-    pub fn last_step(&mut self, now_ns: i64) -> io::Result<Step> {
+    pub(crate) fn last_step(&mut self, now_ns: i64) -> io::Result<Step> {
         if self.state.is_closed() || self.slot().is_some() || disk::look(&self.claims.path).is_ok()
         {
             return Ok(Step::Idle);
@@ -536,7 +541,7 @@ impl Tail {
     }
 
     /// Handles a chunk that the receivers have accepted.
-    pub fn handle_accepted(&mut self, chunk: impl Into<Extent>) {
+    pub(crate) fn handle_accepted(&mut self, chunk: impl Into<Extent>) {
         let chunk = chunk.into();
         let open = self
             .state

@@ -95,7 +95,7 @@ impl Receiver {
     }
 
     /// Starts on this address and accepts every request.
-    pub async fn start_at(address: SocketAddr) -> io::Result<Receiver> {
+    pub(crate) async fn start_at(address: SocketAddr) -> io::Result<Receiver> {
         let endpoint = Arc::new(Endpoint {
             recorded: Mutex::default(),
             script: Mutex::default(),

@@ -1,7 +1,7 @@
 //! Traces under decision: their memory, their deadlines, and the decisions. Without I/O.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
-use std::sync::{Arc, Weak};
+use std::sync::Weak;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -433,15 +433,6 @@ impl TailSampler {
             kept.join(of_next);
         }
         Some((OtlpBatch::new(Signal::Traces, body.into(), spans), kept))
-    }
-
-    /// Removes the spans of a record that the log could not write. Their sender keeps them.
-    pub fn withdraw(&mut self, record: &Record) {
-        let ids: Vec<TraceId> = self.undecided.keys().copied().collect();
-        for id in ids {
-            let is_gone = |part: &Part| Arc::ptr_eq(&part.record.hold, &record.hold);
-            self.remove_parts(id, is_gone);
-        }
     }
 
     /// Removes a part of the spans of a trace, and the trace if there are no others.

@@ -182,17 +182,6 @@ pub enum Suffix {
     },
 }
 
-impl Suffix {
-    /// Returns the span of the suffix.
-    pub fn span(&self) -> Span {
-        match self {
-            Suffix::Access(name) => name.span,
-            Suffix::Index(index) => index.span,
-            Suffix::Call { span, .. } => *span,
-        }
-    }
-}
-
 /// One entry of an object.
 #[derive(Clone, Debug)]
 pub struct Field {
@@ -233,7 +222,7 @@ pub enum BinaryOperator {
 
 impl BinaryOperator {
     /// Returns the precedence of the operator. It starts at 1; a higher number binds more tightly.
-    pub fn precedence(self) -> u8 {
+    pub(crate) fn precedence(self) -> u8 {
         use BinaryOperator::*;
         match self {
             Or => 1,
@@ -246,7 +235,7 @@ impl BinaryOperator {
     }
 
     /// Returns the operator as it is written.
-    pub fn symbol(self) -> &'static str {
+    pub(crate) fn symbol(self) -> &'static str {
         use BinaryOperator::*;
         match self {
             Or => "||",

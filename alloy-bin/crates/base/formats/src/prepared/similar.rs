@@ -6,13 +6,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use super::{Common, PreparedRequest, parts};
 use crate::SharedValues;
-use crate::snappy::decompress;
 
 /// The requests to which later ones may be similar.
 ///
 /// ```
 /// use alloy_formats::telemetry::{Labels, SampleBatch};
-/// use alloy_formats::{RemoteWriteEncoder, SimilarRequests, compress};
+/// use alloy_formats::{RemoteWriteEncoder, SimilarRequests};
 ///
 /// let similar = SimilarRequests::default();
 /// let prepared = ["node-1", "node-2"].map(|instance| {
@@ -22,7 +21,7 @@ use crate::snappy::decompress;
 ///     }
 ///     let mut plain = Vec::new();
 ///     RemoteWriteEncoder::new(&Labels::new::<&str, &str>([])).encode(batch.iter(), &mut plain);
-///     similar.prepare(&compress(&plain)).expect("it has samples")
+///     similar.prepare_plain(&plain).expect("it has samples")
 /// });
 /// assert!(prepared[1].bytes() < similar.bytes());
 /// ```
@@ -47,12 +46,7 @@ impl Drop for Counted {
 }
 
 impl SimilarRequests {
-    /// Does the same as [`PreparedRequest::new`].
-    pub fn prepare(&self, body: &[u8]) -> Option<PreparedRequest> {
-        self.prepare_plain(&decompress(body)?)
-    }
-
-    /// Does the same for a request that is not compressed.
+    /// Does the same as [`PreparedRequest::new`] for a request that is not compressed.
     pub fn prepare_plain(&self, plain: &[u8]) -> Option<PreparedRequest> {
         let (parts, own, head) = parts::read(plain)?;
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);

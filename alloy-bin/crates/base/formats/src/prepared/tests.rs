@@ -250,7 +250,9 @@ fn similar_requests_share_their_memory_until_the_last_is_dropped() {
     let similar = SimilarRequests::default();
     let of = |instance: &str, count: usize| {
         bodies(&page(instance, count, |_| (NOW, 1.0))).map(|body| {
-            let prepared = similar.prepare(&body).expect("usual series");
+            let prepared = similar
+                .prepare_plain(&decompress(&body).unwrap())
+                .expect("usual series");
             assert_eq!(
                 content(&prepared.with_points(&vec![(NOW, 1.0); count]).unwrap()),
                 content(&body)

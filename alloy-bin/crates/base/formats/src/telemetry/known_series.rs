@@ -116,7 +116,7 @@ impl KnownSamples {
     }
 
     /// Returns true if somebody has needed the labels.
-    pub fn was_read(&self) -> bool {
+    pub(crate) fn was_read(&self) -> bool {
         self.labels.get().is_some() || self.read_parts.get().is_some()
     }
 

@@ -180,11 +180,6 @@ impl SampleBatch {
         Some(&self.plain_group()?.points)
     }
 
-    /// Returns the function that reads the series of such a batch.
-    pub fn read_series(&self) -> Option<&ReadSeries> {
-        Some(self.plain_group()?.read())
-    }
-
     /// Returns false if nothing but the points of the batch was needed so far.
     pub fn was_read(&self) -> bool {
         let SeriesState::Groups(groups, _) = &self.series else {
@@ -250,15 +245,6 @@ impl SampleBatch {
         self.packed.clear();
         self.samples.clear();
         self.extras.clear();
-    }
-
-    /// Makes room for `times` as many samples as the batch has, if they are like these. A batch that grows
-    /// step by step is copied several times.
-    pub fn reserve_times(&mut self, times: usize) {
-        self.make_whole();
-        self.samples
-            .reserve(self.samples.len().saturating_mul(times));
-        self.packed.reserve(self.packed.len().saturating_mul(times));
     }
 
     /// Returns an empty batch with the same lane and metadata, and with capacity for the same
@@ -371,7 +357,7 @@ impl SampleBatch {
     ///
     /// # Panics
     /// Panics if there is no such sample.
-    pub fn add_exemplars(&mut self, index: usize, exemplars: Vec<Exemplar>) {
+    pub(crate) fn add_exemplars(&mut self, index: usize, exemplars: Vec<Exemplar>) {
         self.make_whole();
         let sample = &mut self.samples[index];
         match (sample.extras as usize).checked_sub(1) {

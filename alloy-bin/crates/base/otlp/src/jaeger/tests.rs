@@ -65,7 +65,7 @@ fn expected() -> OtlpBatch {
 #[test]
 fn a_span_is_the_same_in_all_encodings() {
     for (name, batch) in [
-        ("HTTP", jaeger_thrift_to_otlp(&bytes(BATCH).into())),
+        ("HTTP", from_thrift(&bytes(BATCH))),
         (
             "binary",
             jaeger_packet_to_otlp(&bytes(BINARY), ThriftProtocol::Binary),
@@ -88,10 +88,7 @@ fn a_span_is_the_same_in_all_encodings() {
 fn a_message_that_is_cut_or_changed_is_an_error_or_another_message() {
     let whole = bytes(BATCH);
     for length in 0..whole.len() {
-        assert!(
-            jaeger_thrift_to_otlp(&whole[..length].to_vec().into()).is_err(),
-            "{length}"
-        );
+        assert!(from_thrift(&whole[..length]).is_err(), "{length}");
     }
     for (recorded, protocol) in [
         (BINARY, ThriftProtocol::Binary),
@@ -120,7 +117,7 @@ fn a_message_that_is_cut_or_changed_is_an_error_or_another_message() {
         }
     }
     let deep = [12, 0, 1].repeat(1000);
-    assert!(jaeger_thrift_to_otlp(&deep.into()).is_err());
+    assert!(from_thrift(&deep).is_err());
     let no_id = jaeger_protobuf_to_otlp(&[10, 2, 10, 0]).expect_err("the span has no ID");
     assert_eq!(
         no_id.to_string(),
@@ -143,4 +140,8 @@ fn of_many_tags_with_the_same_name_the_last_one_counts() {
             .map(|number| format!("{number}={}", number + 900))
             .collect::<Vec<_>>()
     );
+}
+
+fn from_thrift(message: &[u8]) -> Result<OtlpBatch, JaegerError> {
+    jaeger_thrift_within(message, 64 << 20).expect("the message is small")
 }

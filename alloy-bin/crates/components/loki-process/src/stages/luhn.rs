@@ -19,7 +19,7 @@ pub struct Luhn {
 
 impl Luhn {
     /// The text that replaces a number, unless the stage has another one.
-    pub const REPLACEMENT: &str = "**REDACTED**";
+    pub(crate) const REPLACEMENT: &str = "**REDACTED**";
 
     /// Creates the stage. Empty texts and 0 stand for the defaults. The error is human-readable.
     pub fn new(

@@ -38,7 +38,7 @@ impl CapsuleType for Handler {
 
 impl Handler {
     /// Creates a handler for a user name and a password. The error says why they are not valid.
-    pub fn basic(user: &str, password: &str) -> Result<Self, String> {
+    pub(crate) fn basic(user: &str, password: &str) -> Result<Self, String> {
         if user.contains(':') {
             return Err("a user's name can't contain a colon".to_owned());
         }
@@ -47,7 +47,7 @@ impl Handler {
     }
 
     /// Creates a handler for a header that identifies a client.
-    pub fn known_by(name: HeaderName, value: &str) -> Result<Self, String> {
+    pub(crate) fn known_by(name: HeaderName, value: &str) -> Result<Self, String> {
         let headers = HeaderMap::from_iter([(name, sensitive(value)?)]);
         Ok(Handler {
             identifies: true,
@@ -72,7 +72,7 @@ impl Handler {
     }
 
     /// Creates a handler for other headers, which do not identify a client.
-    pub fn headers_of(headers: HeaderMap) -> Self {
+    pub(crate) fn headers_of(headers: HeaderMap) -> Self {
         Handler {
             headers,
             identifies: false,
@@ -84,7 +84,7 @@ impl Handler {
     }
 
     /// Creates a handler for credentials that the client fetches from another server.
-    pub fn fetching(credentials: Credentials) -> Self {
+    pub(crate) fn fetching(credentials: Credentials) -> Self {
         Handler {
             credentials: Some(credentials),
             ..Handler::headers_of(HeaderMap::new())
@@ -114,7 +114,7 @@ impl Handler {
     }
 
     /// Returns true if a receiver can require these headers.
-    pub fn identifies(&self) -> bool {
+    pub(crate) fn identifies(&self) -> bool {
         self.identifies
     }
 
@@ -151,7 +151,7 @@ impl Handler {
     }
 
     /// Returns a placeholder for configurations that are only checked.
-    pub fn placeholder() -> Value {
+    pub(crate) fn placeholder() -> Value {
         let handler = Handler {
             identifies: true,
             ..Handler::headers_of(HeaderMap::new())
@@ -161,7 +161,7 @@ impl Handler {
 }
 
 /// Creates a header value that debug output does not show.
-pub fn sensitive(text: &str) -> Result<HeaderValue, String> {
+pub(crate) fn sensitive(text: &str) -> Result<HeaderValue, String> {
     let mut value = HeaderValue::from_bytes(text.as_bytes())
         .map_err(|_| "has characters that a header may not have".to_owned())?;
     value.set_sensitive(true);

@@ -272,10 +272,10 @@ impl FromValue for Method {
 
 /// The `tls` block of a client.
 #[derive(Default)]
-pub struct ClientTls {
+pub(crate) struct ClientTls {
     insecure: bool,
     /// The options of the connections.
-    pub options: TlsOptions,
+    pub(crate) options: TlsOptions,
 }
 
 impl Decode for ClientTls {
@@ -339,7 +339,7 @@ impl ClientBlock {
     }
 
     /// Reads the argument `proxy_url`.
-    pub fn with_proxy(mut self, body: &mut Body<'_>) -> Self {
+    pub(crate) fn with_proxy(mut self, body: &mut Body<'_>) -> Self {
         self.proxy_url = body
             .optional("proxy_url", None)
             .filter(|url: &Secret| !url.is_empty());

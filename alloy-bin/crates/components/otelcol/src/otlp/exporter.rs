@@ -10,14 +10,11 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Request, Uri};
-use tokio_util::sync::CancellationToken;
 
 use super::{ClientBlock, Common};
 use crate::screening::Screening;
 use crate::tenants::TenantHeaders;
-use alloy_component::{
-    ConsumeError, Consumer, Context, ExportType, Health, Removal, discard_otlp, export,
-};
+use alloy_component::{ConsumeError, Consumer, Context, ExportType, discard_otlp, export};
 use alloy_delivery::{
     self, Backends, Batching, Dialect, Endpoint, Form, Group, OnTooManyRequests, Options, Outbox,
     Piece, Retry, Sink,
@@ -208,16 +205,8 @@ impl Exporter {
         )
     }
 
-    /// Reports problems to `health`. `removal` tells how the component ends.
-    pub fn of_component(self, health: Health, removal: Removal) -> Self {
-        Exporter {
-            all: self.all.of_component(health, removal),
-            ..self
-        }
-    }
-
-    /// Does the same as [`Exporter::of_component`], and connects the logs to those of the other members of a cluster.
-    pub fn in_context(self, context: &Context) -> Self {
+    /// Reports problems to the health of the component, and connects the logs to those of the other members of a cluster.
+    pub(crate) fn in_context(self, context: &Context) -> Self {
         if let Some(name) = &self.tenant_source {
             context.ownership.shared::<TenantHeaders>().add(name);
         }
@@ -225,11 +214,6 @@ impl Exporter {
             all: self.all.in_context(context),
             ..self
         }
-    }
-
-    /// Sends data until `stop`.
-    pub async fn run(&self, stop: CancellationToken) {
-        self.all.run(stop).await;
     }
 
     async fn pieces(&self, batch: &OtlpBatch) -> Vec<Piece> {

@@ -39,7 +39,7 @@ const UNAUTHENTICATED: u32 = 16;
 
 impl GrpcSettings {
     /// Binds the port.
-    pub fn bind(&self) -> anyhow::Result<Port> {
+    pub(crate) fn bind(&self) -> anyhow::Result<Port> {
         let manners = Manners {
             is_grpc: true,
             header_timeout: None,
@@ -51,7 +51,12 @@ impl GrpcSettings {
     }
 
     /// Answers the requests to the port until `stop`.
-    pub async fn serve(self: Arc<Self>, port: &Port, ingest: Arc<Ingest>, stop: CancellationToken) {
+    pub(crate) async fn serve(
+        self: Arc<Self>,
+        port: &Port,
+        ingest: Arc<Ingest>,
+        stop: CancellationToken,
+    ) {
         let answer = move |request| {
             let (settings, ingest) = (self.clone(), ingest.clone());
             async move { answer(&settings, &ingest, request).await }

@@ -25,7 +25,7 @@ pub(super) const TEXT: &str = "text/plain; charset=utf-8";
 
 impl HttpSettings {
     /// Binds the port.
-    pub fn bind(&self) -> anyhow::Result<Port> {
+    pub(crate) fn bind(&self) -> anyhow::Result<Port> {
         let manners = Manners {
             is_grpc: false,
             header_timeout: Some(self.header_timeout),
@@ -37,7 +37,12 @@ impl HttpSettings {
     }
 
     /// Answers the requests to the port until `stop`.
-    pub async fn serve(self: Arc<Self>, port: &Port, ingest: Arc<Ingest>, stop: CancellationToken) {
+    pub(crate) async fn serve(
+        self: Arc<Self>,
+        port: &Port,
+        ingest: Arc<Ingest>,
+        stop: CancellationToken,
+    ) {
         let answer = move |request| {
             let (settings, ingest) = (self.clone(), ingest.clone());
             async move { answer(&settings, &ingest, request).await }

@@ -32,7 +32,7 @@ const LATER: Duration = Duration::from_secs(5);
 const SOON: Duration = Duration::from_secs(1);
 
 /// The part of a receiver between its ports and its consumers.
-pub struct Ingest {
+pub(crate) struct Ingest {
     output: Mutex<Output>,
     budget: Arc<Budget>,
     /// The part of the budget that the requests of this receiver hold.
@@ -45,7 +45,7 @@ pub struct Ingest {
 metrics! {
     /// The numbers of accepted and refused items by signal and transport, and of requests by result.
     #[derive(Default)]
-    pub struct IngestMetrics {
+    pub(crate) struct IngestMetrics {
         accepted: [[AtomicU64; 2]; 3],
         refused: [[AtomicU64; 2]; 3],
         /// Requests by what became of them.
@@ -118,7 +118,7 @@ impl Refusal {
 
 impl Ingest {
     /// Creates an ingest that passes messages to `output`.
-    pub fn new(output: Output) -> Self {
+    pub(crate) fn new(output: Output) -> Self {
         Ingest::within(Budget::shared().clone(), output)
     }
 
@@ -134,12 +134,12 @@ impl Ingest {
     }
 
     /// Replaces the consumers.
-    pub fn set_output(&self, output: Output) {
+    pub(crate) fn set_output(&self, output: Output) {
         *self.output.lock().unwrap_or_else(PoisonError::into_inner) = output;
     }
 
     /// Refuses all requests from now on, so that clients use another receiver.
-    pub fn drain(&self) {
+    pub(crate) fn drain(&self) {
         self.draining.cancel();
     }
 
@@ -305,7 +305,7 @@ impl Ingest {
     }
 
     /// Writes the receiver's metrics.
-    pub fn collect(&self, page: &mut Page) {
+    pub(crate) fn collect(&self, page: &mut Page) {
         self.metrics.collect(page);
         let IngestMetrics {
             accepted, refused, ..

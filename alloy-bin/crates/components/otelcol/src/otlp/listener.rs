@@ -80,7 +80,7 @@ pub(super) struct Manners {
 }
 
 /// A port that has been bound.
-pub struct Port {
+pub(crate) struct Port {
     tcp: Mutex<Option<std::net::TcpListener>>,
     address: SocketAddr,
     tls: Option<Arc<Tls>>,
@@ -115,12 +115,12 @@ impl Port {
     }
 
     /// Returns the address that was bound.
-    pub fn address(&self) -> SocketAddr {
+    pub(crate) fn address(&self) -> SocketAddr {
         self.address
     }
 
     /// Warns that the port is open for everybody although the configuration does not say so.
-    pub fn warn_of_open(&self, component_id: &str) {
+    pub(crate) fn warn_of_open(&self, component_id: &str) {
         tracing::warn!(problem = false,
             component_id,
             address = %self.address,

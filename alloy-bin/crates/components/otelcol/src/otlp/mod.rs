@@ -40,18 +40,20 @@ mod settings;
 mod storage;
 mod zipkin;
 
+pub use auth::Handler;
 pub(crate) use auth::TenantHeader;
-pub use auth::{Handler, sensitive};
+pub(crate) use auth::sensitive;
+pub(crate) use client::ClientTls;
 pub(crate) use client::grpc_urls;
-pub use client::{ClientBlock, ClientTls, Common};
+pub use client::{ClientBlock, Common};
 pub use exporter::{Balance, Destination, Exporter};
-pub use ingest::{Ingest, IngestMetrics};
-pub use listener::Port;
-pub use packets::Packets;
+pub(crate) use ingest::Ingest;
+pub(crate) use listener::Port;
+pub(crate) use packets::Packets;
 pub(crate) use receiver::{Protocols, Receiver, ReceiverArguments};
 pub(crate) use settings::ServerTls;
-pub use settings::{GrpcSettings, HttpSettings};
-pub use storage::Storage;
+pub(crate) use settings::{GrpcSettings, HttpSettings};
+pub(crate) use storage::Storage;
 
 #[cfg(test)]
 mod tests;

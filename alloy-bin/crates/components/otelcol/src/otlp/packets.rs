@@ -43,7 +43,7 @@ const PACKET_BYTES_MAX: usize = 65_535;
 type Packet = (OtlpBatch, Reservation);
 
 /// A port for packets.
-pub struct Packets {
+pub(crate) struct Packets {
     socket: Mutex<Option<std::net::UdpSocket>>,
     address: SocketAddr,
     protocol: ThriftProtocol,
@@ -54,7 +54,7 @@ pub struct Packets {
 
 impl Packets {
     /// Binds the address.
-    pub fn bind(endpoint: &str, protocol: ThriftProtocol) -> anyhow::Result<Self> {
+    pub(crate) fn bind(endpoint: &str, protocol: ThriftProtocol) -> anyhow::Result<Self> {
         let of = || format!("cannot listen on {endpoint} (UDP)");
         let socket = bind_udp(endpoint).with_context(of)?;
         let address = socket.local_addr().with_context(of)?;
@@ -69,12 +69,12 @@ impl Packets {
     }
 
     /// Returns the address that was bound.
-    pub fn address(&self) -> SocketAddr {
+    pub(crate) fn address(&self) -> SocketAddr {
         self.address
     }
 
     /// Passes the spans of packets on until `stop`.
-    pub async fn serve(&self, ingest: &Ingest, stop: &CancellationToken) {
+    pub(crate) async fn serve(&self, ingest: &Ingest, stop: &CancellationToken) {
         let socket = self
             .socket
             .lock()
@@ -162,7 +162,7 @@ impl Packets {
     }
 
     /// Writes the metrics.
-    pub fn collect(&self, page: &mut Page) {
+    pub(crate) fn collect(&self, page: &mut Page) {
         let transport = if self.protocol == ThriftProtocol::Binary {
             "udp_binary"
         } else {

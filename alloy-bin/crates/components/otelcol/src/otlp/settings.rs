@@ -22,11 +22,11 @@ pub(super) enum GrpcProtocol {
 
 /// A `grpc` block.
 #[derive(Debug, Clone, PartialEq)]
-pub struct GrpcSettings {
+pub(crate) struct GrpcSettings {
     pub(super) protocol: GrpcProtocol,
     pub(super) endpoint: String,
     /// True if everybody who reaches the machine may send data, and the configuration does not say so.
-    pub is_open_by_default: bool,
+    pub(crate) is_open_by_default: bool,
     pub(super) message_bytes_max: usize,
     pub(super) streams_max: Option<u32>,
     pub(super) tls: Option<TlsBlock>,
@@ -50,11 +50,11 @@ pub(super) enum HttpProtocol {
 
 /// An `http` block, or the arguments of a receiver that listens to HTTP alone.
 #[derive(Debug, Clone, PartialEq)]
-pub struct HttpSettings {
+pub(crate) struct HttpSettings {
     pub(super) protocol: HttpProtocol,
     pub(super) endpoint: String,
     /// True if everybody who reaches the machine may send data, and the configuration does not say so.
-    pub is_open_by_default: bool,
+    pub(crate) is_open_by_default: bool,
     pub(super) body_bytes_max: usize,
     pub(super) paths: [String; 3],
     pub(super) compressions: Vec<String>,
@@ -93,7 +93,7 @@ impl Decode for GrpcSettings {
 
 impl GrpcSettings {
     /// Reads the block `grpc` of `otelcol.receiver.jaeger`.
-    pub fn of_jaeger(body: &mut Body<'_>) -> Self {
+    pub(crate) fn of_jaeger(body: &mut Body<'_>) -> Self {
         GrpcSettings::read(body, GrpcProtocol::Jaeger, "0.0.0.0:14250")
     }
 
@@ -145,13 +145,13 @@ impl Decode for HttpSettings {
 
 impl HttpSettings {
     /// Reads the arguments of `otelcol.receiver.zipkin`.
-    pub fn of_zipkin(body: &mut Body<'_>) -> Self {
+    pub(crate) fn of_zipkin(body: &mut Body<'_>) -> Self {
         let reads_tags = body.optional("parse_string_tags", false);
         HttpSettings::read(body, HttpProtocol::Zipkin { reads_tags }, "0.0.0.0:9411")
     }
 
     /// Reads the block `thrift_http` of `otelcol.receiver.jaeger`.
-    pub fn of_jaeger(body: &mut Body<'_>) -> Self {
+    pub(crate) fn of_jaeger(body: &mut Body<'_>) -> Self {
         HttpSettings::read(body, HttpProtocol::Jaeger, "0.0.0.0:14268")
     }
 

@@ -6,7 +6,7 @@ use alloy_config::{Body, Capsule, CapsuleType, Value};
 
 /// A storage. It has no content, because queues and positions are always on disk.
 #[derive(Debug)]
-pub struct Storage;
+pub(crate) struct Storage;
 
 impl CapsuleType for Storage {
     const NAME: &'static str = "otelcol.StorageHandler";

@@ -86,7 +86,7 @@ impl EndpointBlock {
     }
 
     /// Reports an error if two endpoints of one component would use the same log.
-    pub fn check_names<'e>(
+    pub(crate) fn check_names<'e>(
         body: &mut Body<'_>,
         endpoints: impl Iterator<Item = &'e EndpointBlock>,
     ) {
@@ -103,7 +103,7 @@ impl EndpointBlock {
     /// Assigns the existing logs to a component's endpoints before the logs are opened: an endpoint
     /// whose URL or name has changed keeps its log. Returns the logs that contain undelivered data
     /// and belong to no endpoint.
-    pub fn find_logs<'e>(
+    pub(crate) fn find_logs<'e>(
         storage: &Path,
         endpoints: impl Iterator<Item = &'e EndpointBlock>,
     ) -> anyhow::Result<Vec<Unowned>> {
@@ -111,7 +111,7 @@ impl EndpointBlock {
     }
 
     /// The endpoint's name for labels, log lines and the folder of the log.
-    pub fn display_name(&self) -> String {
+    pub(crate) fn display_name(&self) -> String {
         self.name.clone().unwrap_or_else(|| self.name_by_url())
     }
 

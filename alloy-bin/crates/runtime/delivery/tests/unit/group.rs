@@ -1,6 +1,7 @@
 //! Two endpoints of one component, of which the second has a small log.
 
 use super::*;
+use alloy_component::ConsumeError;
 
 /// Returns endpoints that send nothing, and the folders of their logs.
 async fn group(when_full: WhenFull) -> (Group<()>, [World; 2]) {
@@ -17,7 +18,7 @@ async fn fill(group: &Group<()>, attempt: Attempt) -> (u64, Vec<u64>) {
     for number in 0..60 {
         let pieces = [large_record(number)];
         accepted += u64::from(
-            bounded(attempt.scope(group.accept_all(&pieces)))
+            bounded(attempt.scope(group.store("", |_| &pieces)))
                 .await
                 .is_ok(),
         );
@@ -67,9 +68,10 @@ async fn an_optional_log_drops_what_has_no_room_unless_it_is_closed() {
             .is_some_and(|delay| delay.contains("new data is dropped: the log is full"))
     );
     small.endpoint_log.close().await;
+    let pieces = [large_record(0)];
     assert!(matches!(
-        bounded(group.accept_all(&[large_record(0)])).await,
-        Err(Error::Failed(_))
+        bounded(group.store("", |_| &pieces)).await,
+        Err(ConsumeError::Closed { .. })
     ));
 }
 
@@ -84,7 +86,8 @@ async fn a_piece_that_is_too_large_for_the_log_is_stored_in_parts() {
         ..large_record(199)
     };
     assert!(large.body.len() > world.options.log.batch_bytes());
-    group.accept_all(&[large]).await.unwrap();
+    let pieces = [large];
+    group.store("", |_| &pieces).await.unwrap();
     let metrics = group.iter().next().unwrap().0.figures();
     assert_eq!(
         [&metrics.accepted_items, &metrics.rejected_items]

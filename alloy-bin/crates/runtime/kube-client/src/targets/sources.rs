@@ -87,7 +87,7 @@ impl Sources {
 
     /// Returns true if all objects are known. A namespace whose objects the server refuses counts as empty, unless it
     /// refuses all namespaces.
-    pub fn are_complete(&self) -> bool {
+    pub(crate) fn are_complete(&self) -> bool {
         let [
             pods,
             services,
@@ -312,11 +312,6 @@ impl Plan<'_> {
 }
 
 impl<T: Object> Stores<T> {
-    /// Returns all objects with their keys.
-    pub fn all(&self) -> Vec<(Box<str>, Arc<T>)> {
-        self.0.iter().flat_map(|store| store.all()).collect()
-    }
-
     pub(super) fn are_watched(&self) -> bool {
         !self.0.is_empty()
     }

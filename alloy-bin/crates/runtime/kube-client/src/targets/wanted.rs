@@ -69,7 +69,7 @@ pub struct Attach {
 
 impl Wanted {
     /// Returns the kinds of objects for which selectors are allowed: those that are read.
-    pub fn selectable(&self) -> Vec<Role> {
+    pub(crate) fn selectable(&self) -> Vec<Role> {
         let mut roles = self.role.selectable().to_vec();
         if self.attach.node && !roles.contains(&Role::Node) {
             roles.push(Role::Node);
@@ -79,7 +79,7 @@ impl Wanted {
 
     /// Returns the label selector and the field selector for objects of one kind. Objects must match
     /// all selectors of their kind.
-    pub fn selection_of(&self, role: Role) -> (String, String) {
+    pub(crate) fn selection_of(&self, role: Role) -> (String, String) {
         let joined = |part: fn(&Selector) -> &str| {
             let parts = self
                 .selectors
@@ -118,7 +118,7 @@ impl Role {
     }
 
     /// Returns the kinds of objects that are always read for this role.
-    pub fn selectable(self) -> &'static [Role] {
+    pub(crate) fn selectable(self) -> &'static [Role] {
         match self {
             Role::Node => &[Role::Node],
             Role::Pod => &[Role::Pod],

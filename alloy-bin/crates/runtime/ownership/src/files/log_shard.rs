@@ -243,20 +243,6 @@ impl LogShard {
             .set_keys(files.map(|(key, path, _)| (key, path.clone())).collect());
     }
 
-    /// Does the same as [`Shard::set_keys`], for logs whose keys do not depend on labels.
-    pub fn set_keys(&self, keys: Vec<(u64, String)>) {
-        self.set_targets(keys.iter().map(|(key, _)| {
-            (
-                *key,
-                Target {
-                    source: *key,
-                    labels: None,
-                },
-            )
-        }));
-        self.shard.set_keys(keys);
-    }
-
     /// Does the same as [`Shard::update_keys`], for logs whose keys do not depend on labels.
     pub fn update_keys(&self, changes: KeyChanges) {
         if let Some(clustered) = &self.clustered {

@@ -24,19 +24,8 @@ use alloy_formats::telemetry::Origin as Lines;
 const COMPONENT_PATIENCE: Duration = Duration::from_secs(30);
 
 impl Shard {
-    /// Begins an ownership period of a key with the state of its turn, or without a state, with lines later
-    /// than `from_ns`. Returns the period's id, or `None` if the file is not shared.
-    pub fn begin_period(
-        &self,
-        key: u64,
-        state: Option<&Bytes>,
-        from_ns: i64,
-        now_ns: i64,
-    ) -> Option<u64> {
-        self.begin_lineage(Lineage::new(key, key, None), state, from_ns, now_ns)
-    }
-
-    /// Does the same as [`Shard::begin_period`] for the key of a lineage.
+    /// Begins an ownership period of a lineage's key with the state of its turn, or without a state, with lines later than
+    /// `from_ns`. Returns the period's id, or `None` if the file is not shared.
     pub(crate) fn begin_lineage(
         &self,
         lineage: Lineage,

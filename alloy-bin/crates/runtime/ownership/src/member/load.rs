@@ -39,7 +39,7 @@ impl Loads {
 
 impl Keeper {
     /// Reports the samples of one scrape of a target that runs here.
-    pub fn note_samples(&self, key: u64, samples: usize, interval: Duration) {
+    pub(crate) fn note_samples(&self, key: u64, samples: usize, interval: Duration) {
         if self.core.cluster.get().is_some() {
             self.core
                 .lock()

@@ -7,7 +7,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::pauses::Pauses;
 use super::refreshed::{Discover, Looked, Outcome};
-use alloy_component::{SharedTarget, Target, long_work, replace_targets};
+use alloy_component::{SharedTarget, long_work, replace_targets};
 
 /// A list of targets, which is kept up to date as long as this value exists.
 pub struct Listing {
@@ -70,12 +70,6 @@ impl Listing {
             contents,
             _polling: stop.drop_guard(),
         }
-    }
-
-    /// Returns the targets, or `None` until the first look has ended.
-    pub fn targets(&self) -> Option<Vec<Target>> {
-        let targets = self.shared_targets()?;
-        Some(targets.iter().map(SharedTarget::target).collect())
     }
 
     /// Does the same as [`Listing::targets`]. A target that stays is the same object each time.
@@ -153,6 +147,7 @@ impl Contents {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use alloy_component::Target;
 
     fn target(address: &str) -> Target {
         Target([("__address__".to_owned(), address.to_owned())].into())

@@ -6,8 +6,9 @@ mod model;
 use std::collections::HashSet;
 
 use super::*;
+use crate::page::PageError;
 use crate::policy::Policy;
-use crate::{PageError, SeriesRules, TargetLabels};
+use crate::{SeriesRules, TargetLabels};
 use alloy_formats::telemetry::Sample;
 use alloy_formats::{Format, TextFormat};
 

@@ -120,7 +120,7 @@ impl Ended {
     }
 
     /// Creates staleness markers for all series of a target that is removed permanently.
-    pub fn farewell(&mut self) -> SampleBatch {
+    pub(crate) fn farewell(&mut self) -> SampleBatch {
         self.scraper.farewell(self.ended_ms)
     }
 
@@ -148,7 +148,7 @@ impl Ended {
     }
 
     /// Converts the state for the next run on this agent, with other settings.
-    pub fn into_before(self) -> Before {
+    pub(crate) fn into_before(self) -> Before {
         let done_ms = self.done_ms();
         let Ended {
             last_slot_ms,

@@ -13,7 +13,7 @@ use alloy_formats::telemetry::SampleBatch;
 
 /// Scrapes the target in its slots until `stop` is cancelled. `taken` is called for each slot that
 /// is done here.
-pub fn live(
+pub(super) fn live(
     spec: Arc<Spec>,
     settings: Arc<Settings>,
     shared: (Fetcher, Fanout<SampleBatch>, Arc<ScrapeMetrics>),

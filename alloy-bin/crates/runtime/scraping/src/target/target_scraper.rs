@@ -358,7 +358,7 @@ impl TargetScraper {
 
 /// Scrapes the target once outside its slots and discards the result. Returns true if this agent
 /// can scrape it.
-pub async fn can_scrape(spec: Arc<Spec>, settings: Arc<Settings>, fetcher: Fetcher) -> bool {
+pub(crate) async fn can_scrape(spec: Arc<Spec>, settings: Arc<Settings>, fetcher: Fetcher) -> bool {
     let scraper = TargetScraper::new(spec, settings, fetcher, Arc::default());
     Box::pin(scraper.page(now_ms(), &mut Counts::default()))
         .await

@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use super::live::live_as;
+use super::live::{live, live_as};
 use super::scrape::STOP_PATIENCE;
 use super::*;
 use crate::in_flight::Budget;

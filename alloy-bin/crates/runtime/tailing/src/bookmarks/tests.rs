@@ -22,12 +22,22 @@ fn bookmark(path: &str, offset: u64, followed_s: u64) -> Bookmark {
     }
 }
 
+impl Bookmarks {
+    /// Returns a whole snapshot, if anything has changed since the last one.
+    pub(crate) fn poll_whole(&mut self, now_s: u64) -> Option<Snapshot> {
+        if self.is_changed {
+            self.base = None;
+        }
+        self.poll_changes([], now_s)
+    }
+}
+
 fn saved(folder: &Path) -> Bookmarks {
     let mut bookmarks = Bookmarks::default();
     bookmarks.set(u64::MAX, bookmark("/a", 10, 5));
     bookmarks.set(7, bookmark("/b", 11, 5));
     bookmarks
-        .poll_save(6)
+        .poll_whole(6)
         .expect("changed")
         .save(folder)
         .expect("saves");
@@ -42,7 +52,7 @@ fn bookmarks_come_back_as_they_were_saved() {
     let mut before = saved(&nested);
     let after = Bookmarks::load(&nested).unwrap();
     assert!(before.iter().eq(after.iter()));
-    assert!(before.poll_save(6).is_none(), "nothing has changed since");
+    assert!(before.poll_whole(6).is_none(), "nothing has changed since");
 }
 
 /// This text was written before positions had a hash of the preceding bytes.
@@ -162,7 +172,7 @@ fn a_crash_while_saving_leaves_the_old_bookmarks() {
     let mut after = Bookmarks::load(folder.path()).unwrap();
     assert!(before.iter().eq(after.iter()));
     after.set(7, bookmark("/b", 20, 6));
-    after.poll_save(6).unwrap().save(folder.path()).unwrap();
+    after.poll_whole(6).unwrap().save(folder.path()).unwrap();
     assert_eq!(
         Bookmarks::load(folder.path())
             .unwrap()
@@ -174,30 +184,15 @@ fn a_crash_while_saving_leaves_the_old_bookmarks() {
 }
 
 #[test]
-fn positions_that_nobody_follows_are_dropped_after_a_week() {
-    let mut bookmarks = Bookmarks::default();
-    bookmarks.set(1, bookmark("/a", 10, 0));
-    bookmarks.set(2, bookmark("/b", 10, 100));
-    assert!(bookmarks.poll_save(KEPT.as_secs()).is_some());
-    assert_eq!(
-        bookmarks.iter().map(|(key, _)| key).collect::<Vec<_>>(),
-        [2]
-    );
-}
-
-#[test]
 fn the_position_of_a_quiet_file_is_kept_while_it_is_followed() {
     let mut bookmarks = Bookmarks::default();
     bookmarks.set(1, bookmark("/quiet", 10, 0));
     bookmarks.set(2, bookmark("/gone", 10, 0));
     for day in 1..30 {
         bookmarks.set(3, bookmark("/busy", day, day * 24 * 3600));
-        assert!(
-            bookmarks
-                .poll_save_following([1, 3], day * 24 * 3600)
-                .is_some()
-        );
+        assert!(bookmarks.poll_changes([1, 3], day * 24 * 3600).is_some());
     }
+    bookmarks.forget_obsolete(&[1, 2, 3], 29 * 24 * 3600);
     assert_eq!(
         bookmarks.iter().map(|(key, _)| key).collect::<Vec<_>>(),
         [1, 3]

@@ -1,5 +1,6 @@
 //! Traces that arrive in parts, limits, late spans, and traces that move to another member.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::*;
@@ -429,11 +430,6 @@ fn spans_that_moved_or_that_the_log_refused_are_not_kept() {
     // The other member has refused the trace.
     world.sampler.put_back(world.start, moved);
     assert_eq!(world.sampler.load().0, 2);
-
-    let record = Record::default();
-    world.sampler.add(world.start, &span(2, FAILED), &record);
-    world.sampler.add(world.start, &span(3, FAILED), &record);
-    world.sampler.withdraw(&record);
     assert_eq!((world.sampler.load().0, world.passed(10)), (2, 2));
     assert_eq!(world.sampler.load(), (0, 0));
 }

@@ -3,6 +3,7 @@
 
 use super::*;
 use alloy_delivery::Dialect;
+use alloy_delivery::Sink as _;
 use alloy_http::parse_url;
 use alloy_testing::wait::until_async;
 
@@ -80,7 +81,7 @@ fn exporter(
     let (exporter, stop) = (Arc::new(exporter), CancellationToken::new());
     let task = tokio::spawn({
         let (exporter, stop) = (exporter.clone(), stop.clone());
-        async move { exporter.run(stop).await }
+        async move { exporter.endpoints().run(stop).await }
     });
     Running {
         exporter,

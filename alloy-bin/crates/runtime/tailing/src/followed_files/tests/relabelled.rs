@@ -52,7 +52,7 @@ async fn a_target_keeps_its_own_position_when_another_one_of_the_file_goes() {
         },
     );
     bookmarks
-        .poll_save(now_s())
+        .poll_whole(now_s())
         .unwrap()
         .save(&world.base.storage)
         .unwrap();

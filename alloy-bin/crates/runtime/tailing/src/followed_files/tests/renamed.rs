@@ -227,7 +227,11 @@ async fn positions_in_shared_files_are_not_taken_over() {
     let folder = agent.0.path("storage/a");
     let mut bookmarks = Bookmarks::load(&folder).unwrap();
     bookmarks.set_shared(true);
-    bookmarks.poll_save(now_s()).unwrap().save(&folder).unwrap();
+    bookmarks
+        .poll_whole(now_s())
+        .unwrap()
+        .save(&folder)
+        .unwrap();
     assert_eq!(agent.run(["b"]).await, ["1"]);
 }
 
