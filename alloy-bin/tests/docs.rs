@@ -10,6 +10,8 @@ mod arguments;
 mod examples;
 #[path = "docs/flags.rs"]
 mod flags;
+#[path = "docs/last_release.rs"]
+mod last_release;
 
 use alloy_bin::components::registrations;
 use alloy_config::{Asked, AskedBody, Body, Decode, What, asked};
@@ -25,12 +27,16 @@ const OF_THEIR_TIME: &[&str] = &["docs/decisions/", "docs/CHANGELOG.md"];
 
 #[test]
 fn a_page_has_the_arguments_that_the_code_reads_with_their_types_and_defaults() {
-    let pages = pages();
+    report(&check_arguments(&pages()));
+}
+
+/// Returns the differences between the tables of arguments and the code.
+fn check_arguments(pages: &[Page]) -> Vec<String> {
     let mut findings = Vec::new();
     for registration in registrations() {
         let path = format!("docs/components/{}.md", registration.name());
         match pages.iter().find(|page| page.path == path) {
-            Some(page) => findings.extend(compare(page, &registration.arguments(), &pages)),
+            Some(page) => findings.extend(compare(page, &registration.arguments(), pages)),
             None => findings.push(format!("there is no {path}")),
         }
     }
@@ -57,9 +63,9 @@ fn a_page_has_the_arguments_that_the_code_reads_with_their_types_and_defaults() 
             .iter()
             .find(|page| page.path == path)
             .expect("it is there");
-        findings.extend(compare(page, &body, &pages));
+        findings.extend(compare(page, &body, pages));
     }
-    report(&findings);
+    findings
 }
 
 struct Example;
@@ -135,9 +141,14 @@ fn a_page_that_is_not_like_the_code_is_found() {
 
 #[test]
 fn every_configuration_on_a_page_is_valid() {
+    report(&check_configurations(&pages()));
+}
+
+/// Returns the errors of the configurations.
+fn check_configurations(pages: &[Page]) -> Vec<String> {
     let mut findings = Vec::new();
     let mut checked = 0;
-    for page in pages() {
+    for page in pages {
         for code in page
             .code()
             .iter()
@@ -150,15 +161,20 @@ fn every_configuration_on_a_page_is_valid() {
         }
     }
     assert!(checked > 35, "{checked} configurations");
-    report(&findings);
+    findings
 }
 
 #[test]
 fn every_command_on_a_page_is_one() {
+    report(&check_commands(&pages()));
+}
+
+/// Returns the errors of the commands.
+fn check_commands(pages: &[Page]) -> Vec<String> {
     let mut findings = Vec::new();
     let mut checked = 0;
-    for page in pages() {
-        if is_walked_through(&page) {
+    for page in pages {
+        if is_walked_through(page) {
             continue;
         }
         for code in page
@@ -211,16 +227,20 @@ fn every_command_on_a_page_is_one() {
         }
     }
     assert!(checked > 20, "{checked} commands");
-    report(&findings);
+    findings
 }
 
 fn is_shell(language: &str) -> bool {
     matches!(language, "sh" | "console")
 }
 
-/// Blocks that are marked to be run, each alone in an empty folder.
 #[test]
 fn marked_commands_do_what_they_say() {
+    report(&run_marked_commands(&pages()));
+}
+
+/// Runs the blocks that are marked for that, each alone in an empty folder. Returns their errors.
+fn run_marked_commands(pages: &[Page]) -> Vec<String> {
     let binary = std::path::Path::new(env!("CARGO_BIN_EXE_alloy"))
         .parent()
         .expect("a folder");
@@ -230,8 +250,7 @@ fn marked_commands_do_what_they_say() {
         std::env::var("PATH").expect("there is one")
     );
     let mut findings = Vec::new();
-    let pages = pages();
-    for page in &pages {
+    for page in pages {
         for code in page.code().iter().filter(|code| code.mark == "run") {
             let folder = tempfile::tempdir().expect("a temporary folder");
             let mut shell = std::process::Command::new("bash");
@@ -249,7 +268,7 @@ fn marked_commands_do_what_they_say() {
             }
         }
     }
-    report(&findings);
+    findings
 }
 
 #[test]

@@ -1,4 +1,6 @@
 //! Programs that use both libraries or the agent; see the folder.
+// Only `.ci/run` sets `released_docs`.
+#![allow(unexpected_cfgs)]
 
 // Only an example uses the agent, but a dependency for development cannot be optional.
 #[cfg(feature = "agent")]
@@ -13,6 +15,11 @@ struct WalGuide;
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/guides/embed-alloy-cluster.md")]
 struct ClusterGuide;
+
+/// Runs the programs in the docs of the last release, which `.ci/run` takes from git.
+#[cfg(all(doctest, released_docs))]
+#[doc = include_str!(concat!(env!("ALLOY_TEST_RELEASED_DOCS"), "/programs.md"))]
+struct LastRelease;
 
 /// Runs the README's example of the libraries twice in one folder. The second run continues after the rows of the first.
 ///

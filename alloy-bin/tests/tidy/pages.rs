@@ -41,8 +41,13 @@ pub fn root() -> &'static Path {
 
 /// The README and everything below `docs`.
 pub fn pages() -> Vec<Page> {
-    let mut files = vec![root().join("README.md")];
-    let mut folders = vec![root().join("docs")];
+    pages_in(root())
+}
+
+/// Returns the pages of another checkout, such as that of the last release.
+pub fn pages_in(root: &Path) -> Vec<Page> {
+    let mut files = vec![root.join("README.md")];
+    let mut folders = vec![root.join("docs")];
     while let Some(folder) = folders.pop() {
         for entry in std::fs::read_dir(folder).expect("readable") {
             let path = entry.expect("readable").path();
@@ -57,16 +62,16 @@ pub fn pages() -> Vec<Page> {
         }
     }
     files.sort();
-    let pages: Vec<Page> = files.iter().map(|path| Page::read(path)).collect();
+    let pages: Vec<Page> = files.iter().map(|path| Page::read(root, path)).collect();
     assert!(pages.len() > 50, "{} pages", pages.len());
     pages
 }
 
 impl Page {
-    fn read(path: &Path) -> Page {
+    fn read(root: &Path, path: &Path) -> Page {
         let text = std::fs::read_to_string(path).expect("readable");
         let relative = path
-            .strip_prefix(root())
+            .strip_prefix(root)
             .expect("below the root")
             .to_string_lossy()
             .into_owned();

@@ -27,7 +27,6 @@ mod namespaces;
 mod owned_keys;
 mod pipelines;
 mod recipes;
-mod released;
 mod reports;
 mod several_workers;
 mod stores;

@@ -20,7 +20,6 @@ mod mapped;
 mod model;
 mod opening;
 mod outages;
-mod released;
 mod repeating;
 mod seeking;
 mod threads;

@@ -1,9 +1,0 @@
-//! The examples of version 0.1.0, and the programs of its README and guide. They use only what the docs of the last release show,
-//! so they compile and run as they are.
-#![allow(dead_code)]
-
-mod cluster_only;
-mod guide;
-mod own_transport;
-mod readme;
-mod sharded_worker;
