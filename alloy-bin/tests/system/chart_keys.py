@@ -63,14 +63,14 @@ class Installation:
         found = request("GET", self.path("secrets", SECRET), is_sure=False)
         return base64.b64decode(found["data"]["keys"]).decode() if found else None
 
-    def keys(self, is_new_agent: bool = True) -> str | None:
-        """Returns the keys that a new pod would read, or None if it has no file for them. Agents before 0.6.0 have no optional file."""
+    def keys(self) -> str | None:
+        """Returns the keys that a new pod would read, or None if it has no file for them."""
         objects = [one for one in yaml.safe_load_all(self.helm("get manifest")) if one]
         release = chart_rules.Release(objects)
         same(chart_rules.findings(objects), [])
         same(chart_rules.variables_from_the_api(release, {}), [])
         variables = {one["name"]: one.get("value") for one in release.alloy["env"]}
-        optional = variables.get("ALLOY_CLUSTER_OPTIONAL_KEYS_FILE") if is_new_agent else None
+        optional = variables.get("ALLOY_CLUSTER_OPTIONAL_KEYS_FILE")
         named = release.flags.get("cluster.keys-file") or variables.get("ALLOY_CLUSTER_KEYS_FILE")
         file = optional or named
         if not file:
@@ -197,31 +197,18 @@ def the_same_values_give_the_same_pods(release: Installation) -> None:
         release.helm("uninstall")
 
 
-def an_older_agent_gets_a_file_of_keys_only_if_it_exists(release: Installation) -> None:
+def the_name_of_the_image_changes_no_key(release: Installation) -> None:
     for kind, image in (
-        (CLUSTER, "--set=image.tag=0.5.0"),
         (CLUSTER, "--set=image.tag=build-17"),
         (DEPLOYMENT, f"--set-string=image.digest=sha256:{'0' * 64}"),
     ):
-        release.install(kind, NO_KEY, image)
-        release.helm("upgrade", kind, image)
-        same(release.keys(is_new_agent=False), None)
-        release.expect_pods_as_rendered(kind, image)
-        release.helm("uninstall")
         release.install(kind, image)
         key = release.expect_key()
         release.helm("upgrade", kind, image)
-        same(release.keys(is_new_agent=False), key)
-        # A newer agent with this image's name keeps the key in rendered manifests.
-        same("OPTIONAL_KEYS_FILE" in release.helm("template", kind, image), True)
+        same(release.keys(), key)
+        release.expect_pods_as_rendered(kind, image)
         release.helm("uninstall")
         request("DELETE", release.path("secrets", SECRET))
-    release.install(CLUSTER)
-    newer_tags = ["0.6.0", "v0.7", "0.50.0-minimal", f"0.6.0@sha256:{'0' * 64}"]
-    for tag in [*newer_tags, "0.5", "v0.4.0", "0.5.0-arm64", "10.6.0", "latest"]:
-        arguments = (CLUSTER, f"--set-string=image.tag={tag}", "--dry-run=server")
-        has_flag = "--cluster.keys-file=" in release.helm("upgrade", *arguments)
-        same((tag, has_flag), (tag, tag not in newer_tags))
 
 
 def each_upgrade_warns_of_a_lost_key(release: Installation) -> None:
@@ -311,7 +298,7 @@ CHECKS: list[Callable[[Installation], None]] = [
     the_handover_gets_a_key_unless_it_is_older,
     renderings_and_dry_runs_store_no_key,
     the_same_values_give_the_same_pods,
-    an_older_agent_gets_a_file_of_keys_only_if_it_exists,
+    the_name_of_the_image_changes_no_key,
     each_upgrade_warns_of_a_lost_key,
     pruning_keeps_the_key,
     own_keys_and_other_clusters_get_no_key,

@@ -367,9 +367,6 @@
 - name: members share their sums
   values: { controller: *two, alloy: { clustering: { enabled: true } } }
   content: 'prometheus.scrape "a" { clustering { enabled = true } aggregate { without = ["pod"] } }'
-- name: an older agent gets no file of keys that may be missing
-  values: { controller: *two, image: { tag: 0.5.0-minimal } }
-  warns: [an agent before 0.6.0]
 - name: the hook has the agent's place, account and labels, and fits into a quota
   values:
     alloy: { resources: { requests: { memory: 1Gi }, limits: { memory: 1Gi, cpu: 10m } } }

@@ -103,9 +103,6 @@ image.repository={{ .Values.image.repository }} is Grafana's program, which does
 {{- else if regexMatch `:v1\.\d+\.\d+` (include "alloy.image" .) }}
 image.tag={{ .Values.image.tag }} looks like a version of Grafana's program. Unless your image has this tag, remove image.tag.
 {{- end }}
-{{- if and (include "alloy.allowsGeneratedKey" .) (regexMatch `:v?0\.[1-5]([.@-][^/]*)?$` (include "alloy.image" .)) }}
-image.tag={{ .Values.image.tag }} looks like an agent before 0.6.0, so the pods use the Secret {{ include "alloy.generatedSecret" . }} only if Helm can ask Kubernetes: remove image.tag before you move between Helm and rendered manifests.
-{{- end }}
 {{- $security := include "alloy.security" . | fromYaml -}}
 {{- $agent := mergeOverwrite (deepCopy $security.pod) $security.agent -}}
 {{- if and $agent.runAsNonRoot (not $agent.runAsUser) (not (hasSuffix "-minimal" (include "alloy.image" .))) (not (.Capabilities.APIVersions.Has "security.openshift.io/v1")) }}

@@ -27,20 +27,10 @@
 {{- if or .Values.alloy.clustering.keysSecret.name (include "alloy.allowsGeneratedKey" .) }}true{{ end -}}
 {{- end }}
 
-{{- /* "true" unless the image's tag names a version from 0.6.0 on. Older agents ignore the variable with the optional file of keys. */}}
-{{- define "alloy.mayBeOlderAgent" -}}
-{{- if not (regexMatch `:v?0\.([6-9]|[1-9]\d+)([.@-][^/]*)?$` (include "alloy.image" .)) }}true{{ end -}}
-{{- end }}
-
-{{- /* The path for --cluster.keys-file, or nothing. An older agent does not start while that file is missing, so it gets the path
-       only if there is a key. For a newer agent, that flag changes nothing beside the optional file. */}}
+{{- /* The path for --cluster.keys-file, or nothing. A generated key is in the optional file instead. */}}
 {{- define "alloy.keysFile" -}}
 {{- $own := .Values.alloy.clustering.keysSecret -}}
-{{- if $own.name -}}
-  /etc/alloy-cluster/{{ $own.key }}
-{{- else if and (include "alloy.mayBeOlderAgent" .) (has (include "alloy.generatedKey" .) (list "new" "kept" "lost")) -}}
-  /etc/alloy-cluster/keys
-{{- end -}}
+{{- if $own.name }}/etc/alloy-cluster/{{ $own.key }}{{ end -}}
 {{- end }}
 
 {{- /* As YAML: the annotations of the Service by which members find each other. They tell later upgrades that there was a key. */}}
