@@ -20,7 +20,6 @@ OTHER_PATHS = [
     "/",
     "/ownership",
     "/components",
-    "/logs",
     "/api/v0/component/prometheus.exporter.self.a/metrics",
     "/api/v0/events",
     "/-/support",

@@ -19,12 +19,11 @@ use super::entry::{Asked, Claim, Entry, Held, Role, Source};
 use super::loans::Loan;
 use super::machine::Handover;
 use super::placement::{Moved, Seats};
-use super::saved::{History, SAVED_VERSION, Wait};
+use super::saved::{History, Wait};
 use super::table::Knowledge;
-use super::transfers::{Attached, CONFIRM_VERSION, Handed};
+use super::transfers::{Attached, Handed};
 use super::types::{Trust, Version};
 use super::wire::{Answer, AnswerKind, Message, StateCopy};
-use crate::membership::wire::versions::PLACEMENT_VERSION;
 use crate::membership::{NodeName, Phase};
 use crate::sharding::Key;
 use crate::sweep::Sweep;
@@ -411,7 +410,7 @@ impl Handover {
 
     /// Returns how this node tells a member that it does not act on the key.
     fn idle_answer(&self, to: &NodeName, key: Key) -> AnswerKind {
-        if self.is_from_disk(key) && self.members.view().understands(to, SAVED_VERSION) {
+        if self.is_from_disk(key) && self.members.view().is_admitted(to) {
             AnswerKind::Saved
         } else {
             AnswerKind::Idle
@@ -474,7 +473,7 @@ impl Handover {
     pub(super) fn handle_answer(&mut self, now: Instant, from: &NodeName, answer: Answer) {
         let Answer { key, kind, .. } = answer;
         if matches!(kind, AnswerKind::Stopped | AnswerKind::Saved)
-            && self.members.view().understands(from, CONFIRM_VERSION)
+            && self.members.view().is_admitted(from)
         {
             self.queue.taken(from, key);
         }
@@ -602,7 +601,7 @@ impl Handover {
     /// Sends the state with which this node has stopped a key, or a saved state, to the key's new owner.
     fn hand_to(&mut self, now: Instant, to: &NodeName, key: Key, kind: AnswerKind) {
         self.answer(to, key, kind);
-        if self.members.view().understands(to, CONFIRM_VERSION) {
+        if self.members.view().is_admitted(to) {
             let resend_at = now + self.options.resend_interval;
             self.transfers.insert(
                 key,
@@ -688,8 +687,7 @@ impl Handover {
         let owner = entry.owner()?;
         let has_claimed =
             matches!(&entry.role, Role::Stopping { claimants } if claimants.contains(owner));
-        let understands = self.members.view().understands(owner, PLACEMENT_VERSION);
-        (has_claimed && understands && entry.incoming.is_none()).then(|| owner.clone())
+        (has_claimed && entry.incoming.is_none()).then(|| owner.clone())
     }
 }
 
@@ -711,7 +709,7 @@ mod tests {
         let options = HandoverOptions::default();
         let mut handover = Handover::new(name.into(), options, Arc::new(Rendezvous));
         handover.set_keys(now, [7]);
-        let view = View::new(1, members.into()).with_versions(|_| SAVED_VERSION);
+        let view = View::new(1, members.into()).with_unknown(|_| false);
         handover.set_view(now, Arc::new(view));
         handover
     }

@@ -26,8 +26,6 @@ use crate::membership::{NodeName, Phase, View};
 use crate::sharding::Key;
 use crate::timeouts::ROUND_INTERVAL;
 
-/// The version of the protocol from which on members compare their keys.
-pub(super) const SINCE_VERSION: u8 = 3;
 /// Number of members that are asked in one round, besides those that have never answered. Each of 100 members is asked
 /// every 50 s, and the traffic of a node does not grow with the cluster.
 const ROUND_MEMBERS: usize = 4;
@@ -217,8 +215,7 @@ impl KeySets {
         let mut new = Vec::new();
         for member in view.active() {
             let name = &member.node.name;
-            if name != me && !self.peers.contains_key(name) && view.understands(name, SINCE_VERSION)
-            {
+            if name != me && !self.peers.contains_key(name) && view.is_admitted(name) {
                 let peer = self.peers.entry(name.clone()).or_default();
                 peer.incarnation = member.node.incarnation;
                 new.push(name.clone());
@@ -254,7 +251,7 @@ impl KeySets {
     }
 
     /// Takes the setting from a member's summary. If that shows no difference, compares the digests of the zones, which is
-    /// possible only while both have the same keys. Older members send no setting, and a label can differ under the same one.
+    /// possible only while both have the same keys. A label can differ under the same setting.
     pub(super) fn compare_zones(
         &mut self,
         now: Instant,

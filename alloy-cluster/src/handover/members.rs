@@ -14,9 +14,6 @@ use super::wire::Message;
 use crate::membership::contact::VIEW_RECOVERY;
 use crate::membership::{ClusterEvent, NodeName, PeerProblem, Phase, ProblemKind, View};
 
-/// The version of the protocol from which on members send their rules.
-const RULES_VERSION: u8 = 2;
-
 pub(super) struct Members {
     me: NodeName,
     view: Arc<View>,
@@ -73,17 +70,6 @@ impl Members {
     pub(super) fn others(&self) -> Vec<NodeName> {
         let names = self.view.members().iter().map(|member| &member.node.name);
         names.filter(|name| **name != self.me).cloned().collect()
-    }
-
-    /// Returns true if all members that own keys, or have owned some, speak this version of the protocol. The version of
-    /// a joining member may still be unknown.
-    pub(super) fn do_all_understand(&self, version: u8) -> bool {
-        self.view.members().iter().all(|member| {
-            let name = &member.node.name;
-            *name == self.me
-                || member.phase == Phase::Joining
-                || self.view.understands(name, version)
-        })
     }
 
     /// Replaces the view. Returns `None` if the new one has no consequences.
@@ -143,10 +129,10 @@ impl Members {
         self.recovered_at.take_if(|at| *at <= now).is_some()
     }
 
-    /// Returns the message with this node's rules, if the member understands it.
+    /// Returns the message with this node's rules, if the member is admitted.
     pub(super) fn rules_for(&self, name: &NodeName) -> Option<Message> {
         self.view
-            .understands(name, RULES_VERSION)
+            .is_admitted(name)
             .then_some(Message::Rules(self.rules))
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::ability::{Ability, Failures};
-use super::key_sets::{KeySets, SINCE_VERSION, hash};
+use super::key_sets::{KeySets, hash};
 use super::loans::Loan;
 use super::members::{Members, ViewChange};
 use super::overrides::{Obstacle, Overrides, Row, Terms};
@@ -14,7 +14,6 @@ use super::send_queue::SendQueue;
 use super::table::Table;
 use super::types::{KeyProblem, KeyProblemKind};
 use super::wire::{BucketKeys, Message, Summary};
-use crate::membership::wire::versions::PLACEMENT_VERSION;
 use crate::membership::{NodeName, Phase, View};
 use crate::sharding::rendezvous::is_another_zone;
 use crate::sharding::{Key, Rank, Sharder, StableKey};
@@ -27,7 +26,7 @@ pub struct Placement {
     pub ranking: Vec<NodeName>,
     /// The key's preferred zone.
     pub zone: Option<Arc<str>>,
-    /// True if the zone has no effect, because a member has other zones or an older version.
+    /// True if the zone has no effect, because a member has other zones.
     pub is_zone_ignored: bool,
     /// The member that would rank first, if the key has moved to balance the load.
     pub moved_from: Option<NodeName>,
@@ -91,10 +90,8 @@ pub(super) struct Placer {
     pub(super) key_sets: KeySets,
     ability: Ability,
     failures: Failures,
-    /// True if all members that own keys skip members with obstacles.
-    all_skip: bool,
-    /// True if all members that own keys rank by zones and pins.
-    all_pin: bool,
+    /// True if the view is that of a cluster. A node without one has nobody to give a key to, so obstacles, zones and pins do not count.
+    is_in_cluster: bool,
     /// The digest of the zones of the keys in the set; 0 if none has a zone.
     zones_digest: u64,
     has_announced_zones: bool,
@@ -112,8 +109,7 @@ impl Placer {
             key_sets: KeySets::default(),
             ability: Ability::Able,
             failures: Failures::default(),
-            all_skip: false,
-            all_pin: false,
+            is_in_cluster: false,
             zones_digest: 0,
             has_announced_zones: false,
             uses_preferences: false,
@@ -253,7 +249,7 @@ impl Placer {
     }
 
     pub(super) fn obstacle(&self, name: &NodeName, key: Key) -> Option<Obstacle> {
-        if !self.all_skip {
+        if !self.is_in_cluster {
             None
         } else if *name == self.me {
             Obstacle::of(self.ability)
@@ -278,15 +274,11 @@ impl Placer {
     }
 
     pub(super) fn may_pin(&self, name: &NodeName) -> bool {
-        self.all_pin && self.is_active(name)
+        self.is_in_cluster && self.is_active(name)
     }
 
     /// Returns true if another member works on the keys of this group, or is about to, and would take those of this node.
     pub(super) fn has_successors(&self) -> bool {
-        if self.ability == Ability::Retired && !self.all_skip {
-            // Older members do not skip this node. They take its keys when it leaves.
-            return false;
-        }
         self.view.members().iter().any(|member| {
             let name = &member.node.name;
             let takes_none = self.key_sets.ability(name) == Some(Ability::Retired)
@@ -353,10 +345,7 @@ impl Placer {
             return Moved::default();
         };
         let had_obstacles = self.has_obstacles();
-        self.all_skip = self.view.understands(&self.me, SINCE_VERSION)
-            && members.do_all_understand(SINCE_VERSION);
-        self.all_pin = self.view.understands(&self.me, PLACEMENT_VERSION)
-            && members.do_all_understand(PLACEMENT_VERSION);
+        self.is_in_cluster = self.view.is_admitted(&self.me);
         let pinned = self.overrides.keys_with(|row| !row.pins.is_empty());
         for name in self.overrides.pinning_members() {
             if change.restarted.contains(&name) || !self.may_pin(&name) {
@@ -461,7 +450,7 @@ impl Placer {
 
     /// Decides whether the zones count. Returns true if that has changed.
     fn review_zones(&mut self) -> bool {
-        let uses_preferences = self.all_pin && !self.key_sets.do_zones_differ();
+        let uses_preferences = self.is_in_cluster && !self.key_sets.do_zones_differ();
         std::mem::replace(&mut self.uses_preferences, uses_preferences) != uses_preferences
     }
 
@@ -489,7 +478,7 @@ impl Placer {
 
     /// Returns the best ability among the members that could take over keys of this node.
     fn best_other(&self) -> Option<Ability> {
-        self.key_sets.best_ability().filter(|_| self.all_skip)
+        self.key_sets.best_ability().filter(|_| self.is_in_cluster)
     }
 
     pub(super) fn set_ability(&mut self, ability: Ability, queue: &mut SendQueue) -> Moved {
@@ -518,7 +507,7 @@ impl Placer {
 
     /// Sends this node's summary to a member, which answers with its own.
     fn ask_for_summary(&self, name: &NodeName, queue: &mut SendQueue) {
-        if self.key_sets.digest() != 0 && self.view.understands(name, SINCE_VERSION) {
+        if self.key_sets.digest() != 0 && self.view.is_admitted(name) {
             let mut summary = self.summary(name);
             summary.is_question = true;
             queue.first(name, Message::Summary(summary));
@@ -644,7 +633,7 @@ impl Placer {
     }
 
     fn tell_pins(&self, to: &NodeName, queue: &mut SendQueue) {
-        if *to != self.me && self.view.understands(to, PLACEMENT_VERSION) {
+        if *to != self.me && self.view.is_admitted(to) {
             queue.pins(to);
         }
     }

@@ -18,8 +18,6 @@ use crate::membership::hint::MEMBERS_MAX;
 use crate::membership::{Hint, NodeName, Phase, View};
 use crate::timeouts::ABSENCE_TIMEOUT;
 
-/// The version of the protocol from which on members wait for each other and mark saved states.
-pub(super) const SAVED_VERSION: u8 = 3;
 /// Interval at which a waiting node tells the members whom it expects.
 const TELL_INTERVAL: Duration = Duration::from_secs(1);
 /// The time for which a wait from before a restart lasts at least, after the start and after each member that joins. That
@@ -150,9 +148,6 @@ impl Restart {
         if !self.is_new {
             return Wait::Unchanged;
         }
-        if !members.do_all_understand(SAVED_VERSION) {
-            return self.establish(members);
-        }
         if self.awaited(members).next().is_some() {
             self.tell_at = Some(now);
             return Wait::Unchanged;
@@ -200,7 +195,7 @@ impl Restart {
     /// knows that it has to wait. It is also sent without names, because an established member answers it.
     pub(super) fn tell(&self, receivers: &[NodeName], members: &Members, queue: &mut SendQueue) {
         for to in receivers {
-            if self.is_new && members.view().understands(to, SAVED_VERSION) {
+            if self.is_new && members.view().is_admitted(to) {
                 queue.first(
                     to,
                     Message::Expected(self.awaited(members).cloned().collect()),

@@ -15,8 +15,6 @@ use crate::membership::{NodeName, View};
 use crate::sharding::Key;
 use crate::timeouts::TRANSFER_TIMEOUT;
 
-/// The version of the protocol from which on members confirm.
-pub(super) const CONFIRM_VERSION: u8 = 2;
 /// No further attachment is sent while this many bytes are not confirmed. The queue of a link holds 64 MiB.
 const IN_FLIGHT_BYTES_MAX: usize = 8 * 1024 * 1024;
 

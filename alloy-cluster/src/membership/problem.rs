@@ -32,6 +32,12 @@ pub enum ProblemKind {
         /// The versions that this node speaks.
         ours: RangeInclusive<u8>,
     },
+    /// The other node is too old to be a member of one cluster with this node.
+    #[non_exhaustive]
+    TooOld {
+        /// The [version](crate::Member::version) of its program. Empty means unknown.
+        version: String,
+    },
     /// The other node belongs to a cluster with another name.
     OtherCluster,
     /// No key of this node decrypts the other node's packets, or one of the two does not encrypt them.
@@ -62,7 +68,7 @@ impl ProblemKind {
     /// Returns the kind as a word for logs and labels, such as `other_version`.
     pub fn as_str(&self) -> &'static str {
         match self {
-            ProblemKind::OtherVersion { .. } => "other_version",
+            ProblemKind::OtherVersion { .. } | ProblemKind::TooOld { .. } => "other_version",
             ProblemKind::OtherCluster => "other_cluster",
             ProblemKind::OtherKey => "other_key",
             ProblemKind::PacketsBlocked => "packets_blocked",
@@ -92,6 +98,11 @@ impl fmt::Display for PeerProblem {
                 "{peer} speaks {}, this node {}: update the older of the two",
                 versions(theirs),
                 versions(ours)
+            ),
+            ProblemKind::TooOld { version } => write!(
+                formatter,
+                "{peer} runs version {version:?}, which is too old for one cluster with this node: upgrade a running cluster \
+                 one release at a time, or stop all members first"
             ),
             ProblemKind::OtherCluster => write!(
                 formatter,

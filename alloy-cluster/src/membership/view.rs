@@ -81,10 +81,9 @@ pub(crate) struct Content {
     members: Vec<Member>,
     name_hashes: Vec<u64>,
     digest: u64,
-    /// The highest version of the protocol that each member speaks. Empty if nothing is known about it.
-    versions: Vec<u8>,
-    /// The members whose attributes have not arrived. They count as joining, but may be active.
-    unknown: Vec<NodeName>,
+    /// The members whose attributes have not arrived. They count as joining, but may be active. `None` if the view does
+    /// not come from the membership protocol.
+    unknown: Option<Vec<NodeName>>,
 }
 
 impl View {
@@ -107,8 +106,7 @@ impl View {
             members,
             name_hashes,
             digest,
-            versions: Vec::new(),
-            unknown: Vec::new(),
+            unknown: None,
         });
         View {
             epoch,
@@ -117,37 +115,27 @@ impl View {
         }
     }
 
-    /// Adds the highest version of the protocol that each member speaks.
-    pub(crate) fn with_versions(mut self, version: impl Fn(&Member) -> u8) -> Self {
-        // Nobody else has a new view, so nothing is copied here.
-        let content = Arc::make_mut(&mut self.content);
-        content.versions = content.members.iter().map(version).collect();
-        self
-    }
-
     /// Adds the members whose attributes have not arrived.
     pub(crate) fn with_unknown(mut self, is_unknown: impl Fn(&Node) -> bool) -> Self {
+        // Nobody else has a new view, so nothing is copied here.
         let content = Arc::make_mut(&mut self.content);
         let nodes = content.members.iter().map(|member| &member.node);
-        content.unknown = nodes
-            .filter(|node| is_unknown(node))
-            .map(|node| node.name.clone())
-            .collect();
+        let unknown = nodes.filter(|node| is_unknown(node));
+        content.unknown = Some(unknown.map(|node| node.name.clone()).collect());
         self
     }
 
     /// Returns true if the member has itself said that it is joining.
     pub(crate) fn is_surely_joining(&self, member: &Member) -> bool {
-        member.phase == Phase::Joining && !self.content.unknown.contains(&member.node.name)
+        let mut unknown = self.content.unknown.iter().flatten();
+        member.phase == Phase::Joining && !unknown.any(|name| *name == member.node.name)
     }
 
-    /// Returns true if the member with that name understands messages of that version of the protocol. Release 0.1.0
-    /// speaks at most version 2. A view that [`View::new`] has made knows no versions.
-    pub fn understands(&self, name: &NodeName, version: u8) -> bool {
-        let known = self
-            .index_of(name)
-            .and_then(|index| self.content.versions.get(index));
-        known.is_some_and(|highest| *highest >= version)
+    /// Returns true if the member with that name has passed the check at the join: its attributes have arrived, and show that
+    /// it understands all messages of this version. A view that [`View::new`] has made has no such members.
+    pub fn is_admitted(&self, name: &NodeName) -> bool {
+        let unknown = self.content.unknown.as_ref();
+        unknown.is_some_and(|unknown| !unknown.contains(name)) && self.index_of(name).is_some()
     }
 
     /// Returns the number of this view, which grows with each change on this node.

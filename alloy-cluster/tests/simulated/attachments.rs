@@ -10,11 +10,10 @@ use bytes::Bytes;
 
 const MIB: usize = 1024 * 1024;
 
-/// Returns the views in which `old` is active and then leaves. `new` speaks the versions up to `highest`.
-fn views(highest: u8) -> [Arc<View>; 2] {
+/// Returns the views in which `old` is active and then leaves.
+fn views() -> [Arc<View>; 2] {
     let mut network = Network::new(NetworkOptions::healthy(1), 0);
     network.start("old");
-    network.speak(1..=highest);
     network.start("new");
     [("new", "old"), ("old", "new")].map(|(leaving, active)| {
         network.run_for(Duration::from_secs(5), |_| {});
@@ -27,7 +26,7 @@ fn views(highest: u8) -> [Arc<View>; 2] {
 
 /// Moves keys with attachments of this length. Returns the lengths of the states with which they start, and the most bytes
 /// that were sent at once.
-fn moved(keys: u64, bytes: usize, highest: u8) -> (Vec<usize>, usize) {
+fn moved(keys: u64, bytes: usize) -> (Vec<usize>, usize) {
     let (now, names, attachment) = (Instant::now(), ["old", "new"], Bytes::from(vec![7; bytes]));
     let mut nodes = names.map(|name| {
         Handover::new(
@@ -40,7 +39,7 @@ fn moved(keys: u64, bytes: usize, highest: u8) -> (Vec<usize>, usize) {
     nodes
         .iter_mut()
         .for_each(|node| node.set_keys(now, 0..keys));
-    for view in views(highest) {
+    for view in views() {
         nodes
             .iter_mut()
             .for_each(|node| node.set_view(now, view.clone()));
@@ -71,13 +70,12 @@ fn moved(keys: u64, bytes: usize, highest: u8) -> (Vec<usize>, usize) {
 
 #[test]
 fn long_states_arrive_whole_and_in_portions() {
-    let (lengths, burst_max) = moved(80, MIB, 4);
+    let (lengths, burst_max) = moved(80, MIB);
     assert_eq!(lengths, [4 + MIB; 80]);
     assert!(burst_max < 10 * MIB, "{burst_max}");
 }
 
 #[test]
-fn the_state_moves_alone_to_an_older_member_or_if_the_attachment_is_too_long() {
-    assert_eq!(moved(3, MIB, 2).0, [4; 3]);
-    assert_eq!(moved(1, ATTACHMENT_BYTES_MAX + 1, 4).0, [4]);
+fn the_state_moves_alone_if_the_attachment_is_too_long() {
+    assert_eq!(moved(1, ATTACHMENT_BYTES_MAX + 1).0, [4]);
 }

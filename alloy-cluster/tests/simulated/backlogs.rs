@@ -271,20 +271,6 @@ fn a_saved_backlog_is_not_awaited_if_its_member_has_delivered_it_and_left() {
 }
 
 #[test]
-fn members_of_version_2_get_no_reports_and_are_not_awaited() {
-    let mut world = World::new(1, &["a"]);
-    world.network.speak(1..=2);
-    world.network.start("old");
-    world.run(5);
-    world.failing.insert("a".into());
-    world.accept_and_announce("a", 10, 1);
-    assert_eq!(
-        (world.network.view("a").members().len(), world.bytes_sent),
-        (2, 0)
-    );
-}
-
-#[test]
 fn a_node_that_was_stalled_asks_for_the_backlogs_that_have_grown_meanwhile() {
     let mut world = World::new(1, &["a", "b", "c"]);
     world.network.pause("b");

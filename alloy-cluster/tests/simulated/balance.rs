@@ -316,26 +316,6 @@ fn late_and_repeated_messages_never_give_a_key_two_members() {
 }
 
 #[test]
-fn an_older_member_ends_the_balancing_until_it_has_left() {
-    for highest in 1..=3 {
-        let mut network = network(1, 100, skewed(1));
-        start(&mut network, 5);
-        run_exactly(&mut network, IN_TIME);
-        assert!(pinned(&network) > 0);
-        network.speak(1..=highest);
-        network.start("old");
-        run_exactly(&mut network, IN_TIME);
-        assert_eq!(pinned(&network), 0);
-        assert_all_know_the_owners(&network);
-        network.set_phase("old", Phase::Leaving);
-        run_exactly(&mut network, 5 * SECOND);
-        network.leave("old");
-        run_exactly(&mut network, IN_TIME);
-        assert!(busiest(&network, skewed(1)) <= 1.10);
-    }
-}
-
-#[test]
 fn a_paused_member_neither_gives_nor_takes_keys() {
     for paused in 0..5 {
         let paused = NodeName::from(format!("node-{paused}"));

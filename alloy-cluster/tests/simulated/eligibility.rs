@@ -205,18 +205,6 @@ fn a_leaving_member_hands_its_keys_to_one_that_knows_them() {
 }
 
 #[test]
-fn nobody_is_skipped_while_a_member_of_an_older_version_owns_keys() {
-    let mut network = cluster(NetworkOptions::healthy(1));
-    network.speak(1..=2);
-    network.start("node-2");
-    network.run_for(seconds(10), |_| {});
-    let since = network.started().len();
-    set_keys(&mut network, "node-0", 0..0);
-    report(&mut network, &["node-1"], 100);
-    assert_eq!(network.started().len(), since);
-}
-
-#[test]
 fn the_keys_of_a_member_that_cannot_work_move_and_return_ever_later() {
     for seed in SEEDS {
         let mut network = cluster(NetworkOptions::healthy(seed));

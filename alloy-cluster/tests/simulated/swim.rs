@@ -337,19 +337,18 @@ fn members_of_two_versions_are_one_cluster() {
     for seed in SEEDS {
         let mut network = Network::new(NetworkOptions::healthy(seed), 0);
         let names = ["node-0", "node-1", "node-2"];
-        network.speak(1..=1);
         names.into_iter().for_each(|name| network.start(name));
         network.run_until("all see all", ms(20_000), Network::agrees);
-        for (versions, newest) in [(1..=4, 4), (1..=1, 1)] {
+        for (versions, newest) in [(1..=6, 6), (1..=5, 5)] {
             for (index, name) in names.into_iter().enumerate() {
                 network.leave(name);
                 network.speak(versions.clone());
                 network.start(name);
                 network.run_until("all see all", ms(5000), Network::agrees);
                 network.run_for(ms(3000), |network| {
-                    let is_old = |other: usize| (other <= index) == (newest == 1);
+                    let is_old = |other: usize| (other <= index) == (newest == 5);
                     for other in (0..names.len()).filter(|other| is_old(*other)) {
-                        assert_eq!(version_to(network, names[other]), Some(1), "seed {seed}");
+                        assert!(version_to(network, names[other]) <= Some(5), "seed {seed}");
                     }
                     for other in names {
                         assert_eq!(
@@ -396,12 +395,47 @@ fn a_node_without_the_oldest_version_joins() {
         let mut network = Network::new(NetworkOptions::healthy(seed), 0);
         network.start("node-0");
         network.start("node-1");
-        network.speak(2..=3);
+        network.speak(2..=6);
         network.start("newer-0");
         network.start("newer-1");
         network.run_until("all see all", ms(20_000), Network::agrees);
         for name in network.names() {
             assert_eq!(problems(&network, name.as_str()), [""; 0]);
+        }
+    }
+}
+
+/// The older nodes accept each node that announces itself, so the others must fall silent.
+#[test]
+fn an_older_node_is_refused_until_it_is_upgraded() {
+    for (seed, highest) in SEEDS.into_iter().zip((1..=4).cycle()) {
+        for order in [["old", "a", "b"], ["a", "b", "old"]] {
+            let mut network = Network::new(NetworkOptions::healthy(seed), 0);
+            for name in order {
+                network.speak(1..=if name == "old" { highest } else { 5 });
+                network.start(name);
+            }
+            network.run_for(ms(30_000), |_| {});
+            network.run_for(ms(150_000), |network| {
+                assert_eq!(network.view("old").members().len(), 1, "seed {seed}");
+                for name in ["a", "b"] {
+                    assert!(
+                        network.view(name).member(&"old".into()).is_none(),
+                        "seed {seed}"
+                    );
+                }
+            });
+            let told = [problems(&network, "a"), problems(&network, "b")].concat();
+            let is_clear = |text: &String| {
+                text.starts_with("old at ") && text.contains("one release at a time")
+            };
+            assert!(
+                !told.is_empty() && told.iter().all(is_clear),
+                "seed {seed}: {told:?}"
+            );
+            network.speak(1..=5);
+            network.start("old");
+            network.run_until("all see all", ms(60_000), Network::agrees);
         }
     }
 }

@@ -101,9 +101,8 @@ fn an_overloaded_zone_keeps_its_keys_and_is_calm() {
 }
 
 #[test]
-fn zones_wait_for_a_member_that_is_older_or_has_none_or_others() {
-    let prepare: [fn(&mut Network); 3] = [
-        |network| network.speak(1..=2),
+fn zones_wait_for_a_member_that_has_none_or_others() {
+    let prepare: [fn(&mut Network); 2] = [
         |network| network.set_zones([]),
         |network| network.set_zones((0..KEYS).map(|key| (key, zone(key + 1).into()))),
     ];
@@ -114,7 +113,6 @@ fn zones_wait_for_a_member_that_is_older_or_has_none_or_others() {
         run_exactly(&mut network, 20 * SECOND);
         assert!(outside(&network) > 30 && network.handover("a-0").placement(0).is_zone_ignored);
 
-        network.speak(1..=4);
         network.set_zones(zones());
         network.start_in("c-1", "c");
         network.run_for(10 * SECOND, |_| {});

@@ -1,5 +1,5 @@
-//! Packets and states of released versions: this version reads them, and writes the same to members
-//! of version 0.1.0.
+//! Packets and states of released versions: this version reads them, and writes the same packets to nodes whose versions it
+//! does not know yet.
 
 use std::net::IpAddr;
 use std::num::NonZeroU8;
@@ -210,45 +210,38 @@ fn full_states() {
     }
 }
 
-/// Packets that a node received from two members of 0.1.0 give this version the same view: both joined, `b` changed its
-/// metadata, and `c` left.
 #[test]
-fn a_session() {
+fn the_members_of_sessions_with_older_protocols_are_refused() {
+    let first = include_str!("../../fixtures/0.1.0/session.txt");
+    check_refusal(first, |_| false, "0.1.0");
+    check_refusal(SESSION_20F842F, |_| false, "0.1.0");
+    check_refusal(SESSION_0_2_0, |_| false, "0.2.0");
+}
+
+#[test]
+fn the_caller_can_refuse_a_program_with_the_same_protocol() {
+    check_refusal(SESSION_0_5_0, |version| version == "0.5.0", "0.5.0");
+}
+
+fn check_refusal(text: &'static str, is_too_old: fn(&str) -> bool, version: &str) {
     let start = Instant::now();
     let mut swim = swim_of_a(start, 100);
-    for received in session(include_str!("../../fixtures/0.1.0/session.txt")) {
-        let now = start + Duration::from_millis(received.at_ms);
-        while let Some(due) = swim.poll_deadline().filter(|due| *due <= now) {
-            swim.handle_timeout(due);
-        }
-        receive(&mut swim, now, &received);
+    swim.refuse_older_programs(is_too_old);
+    for received in session(text) {
+        receive(
+            &mut swim,
+            start + Duration::from_millis(received.at_ms),
+            &received,
+        );
+        let view = swim.view();
+        assert!(!view.is_admitted(&"b".into()) && !view.is_admitted(&"c".into()));
     }
-    assert_eq!(swim.refused(), Refused::default());
-    let b = Member {
-        phase: Phase::Active,
-        zone: "zone-b".into(),
-        weight: 250,
-        version: "0.1.0".into(),
-        metadata: b"configuration"[..].into(),
-        node: node("b", 2, 200),
-    };
-    assert_eq!(swim.view().members().len(), 2, "{:?}", swim.view());
-    assert_eq!(swim.view().member(&"b".into()), Some(&b));
-    let events: Vec<_> = std::iter::from_fn(|| swim.poll_event()).collect();
-    assert!(
-        events.contains(&ClusterEvent::MemberLeft(node("c", 3, 300))),
-        "{events:?}"
-    );
-}
-
-#[test]
-fn a_session_of_20f842f() {
-    check_session(SESSION_20F842F, 1_798_237_091_377, "0.1.0");
-}
-
-#[test]
-fn a_session_of_0_2_0() {
-    check_session(SESSION_0_2_0, 1_798_374_164_548, "0.2.0");
+    assert!(swim.view().members().len() == 1 && !swim.is_joined());
+    let expected = format!("runs version {version:?}, which is too old");
+    let mut events = std::iter::from_fn(|| swim.poll_event());
+    assert!(events.any(
+        |event| matches!(event, ClusterEvent::Problem(it) if it.to_string().contains(&expected))
+    ));
 }
 
 #[test]
@@ -275,6 +268,7 @@ fn a_session_of_0_6_0() {
 fn check_session(text: &'static str, own_incarnation: u64, version: &str) {
     let start = Instant::now();
     let mut swim = swim_of_a(start, own_incarnation);
+    swim.refuse_older_programs(|version| version == "0.2.0");
     // The others repeat the attributes of the real `a`. This node's must be newer, or it would
     // take them for those of an earlier run, and continue under another incarnation.
     for revision in 0..10 {

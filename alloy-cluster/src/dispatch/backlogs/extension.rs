@@ -1,4 +1,4 @@
-//! The byte format of the extension, which members of version 5 add to a report and to the saved state.
+//! The byte format of the extension, which members add to a report and to the saved state.
 //!
 //! ```text
 //! | version (1) | kind (3) | length (u32) | report | 0 or 1 | sender | absent (u32) | name (text) | sender ...
@@ -23,8 +23,6 @@ use crate::membership::wire::codec::{
 };
 use crate::sharding::Key;
 
-/// The version of the protocol from which on members read extensions.
-pub(super) const SINCE_VERSION: u8 = 5;
 /// The first bytes of a message with an extension.
 const HEAD: [u8; 2] = [1, 3];
 const ABLE: u8 = 1;

@@ -14,9 +14,9 @@ use bytes::Bytes;
 
 use super::backlog::Backlog;
 use super::cut_off::CutOff;
-use super::extension::{self, Extension};
+use super::extension::Extension;
 use super::marks::Marks;
-use super::peers::{self, Peers};
+use super::peers::Peers;
 use super::sender_state::{EndedCopies, SenderState};
 use super::wire::{self, Absent, Message, Revision};
 use crate::membership::contact::VIEW_RECOVERY;
@@ -368,11 +368,7 @@ impl Backlogs {
         let extended = extension.add_to(now, &report);
         self.peers.handle_sent(now, extended.len() * due.len());
         for name in due {
-            // If the member's version is not known yet and it is older, it skips the message, which is repeated.
-            let is_older = self.view.understands(&name, peers::SINCE_VERSION)
-                && !self.view.understands(&name, extension::SINCE_VERSION);
-            let message = if is_older { &report } else { &extended }.clone();
-            self.outgoing.push_back((name, message));
+            self.outgoing.push_back((name, extended.clone()));
         }
     }
 

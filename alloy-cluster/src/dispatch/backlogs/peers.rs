@@ -6,8 +6,6 @@ use std::time::{Duration, Instant};
 use crate::membership::{Node, NodeName, View};
 use crate::timeouts::RETRY_INTERVAL;
 
-/// The version of the protocol from which on members report their backlogs.
-pub(super) const SINCE_VERSION: u8 = 3;
 /// The most bytes of reports per second, to all members together. Five members with 10,000 keys each then report
 /// every 160 ms.
 const BYTES_PER_SECOND: f64 = 4e6;
@@ -17,7 +15,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(25);
 /// absence, so it does not answer again.
 const SHORT_ABSENCE: Duration = Duration::from_secs(2);
 
-/// The other members that understand reports.
+/// The other members that are admitted.
 pub(super) struct Peers {
     by_name: BTreeMap<NodeName, Peer>,
     /// The members that have just vanished from the view, with the time of that.
@@ -71,7 +69,7 @@ impl Peers {
             }
         }
         for node in view.members().iter().map(|member| &member.node) {
-            if node.name != *me && view.understands(&node.name, SINCE_VERSION) {
+            if node.name != *me && view.is_admitted(&node.name) {
                 self.peer(now, node);
             }
         }

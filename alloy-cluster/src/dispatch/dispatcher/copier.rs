@@ -408,7 +408,7 @@ mod tests {
     fn meeting() -> [Context; 3] {
         let (now, names) = (Instant::now(), ["a", "b", "c"]);
         let members = names.map(|name| Member::new(Node::new(name, ([10, 0, 0, 1], 1).into())));
-        let view = Arc::new(View::new(1, members.into()).with_versions(|_| u8::MAX));
+        let view = Arc::new(View::new(1, members.into()).with_unknown(|_| false));
         names.map(|name| {
             let mut context = Context::new(now, name.into(), DeliveryOptions::default(), 0);
             context.view = view.clone();

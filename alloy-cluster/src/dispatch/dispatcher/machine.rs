@@ -427,11 +427,6 @@ impl Dispatcher {
         self.logs.contains_key(&name)
     }
 
-    /// Returns true if the logs are open, and this member does not leave.
-    pub fn takes_logs(&self) -> bool {
-        self.has_log(LogName::Own) && !self.is_handing_over
-    }
-
     /// Returns the reason why this member should own no keys. Pass it on to
     /// [`Handover::report_failure`](crate::Handover::report_failure) about once a second.
     pub fn inability(&self) -> Option<Inability> {

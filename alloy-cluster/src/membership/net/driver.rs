@@ -184,6 +184,11 @@ impl Driver {
         driver
     }
 
+    /// Refuses the nodes for whose [version](crate::Member::version) the function returns true, and reports them as a problem.
+    pub fn refuse_older_programs(&mut self, is_too_old: fn(&str) -> bool) {
+        self.swim.refuse_older_programs(is_too_old);
+    }
+
     /// Refuses the nodes of other installations, although their cluster has the same name. Nodes that name no installation
     /// are accepted, so a rolling update can add or remove it.
     #[doc(hidden)]

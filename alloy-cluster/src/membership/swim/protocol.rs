@@ -78,6 +78,8 @@ pub struct Swim {
     pub(super) cluster: u64,
     pub(super) installation: Option<Installation>,
     pub(super) speaks: Versions,
+    /// The caller's check of [`Member::version`](crate::Member::version).
+    pub(super) is_program_too_old: fn(&str) -> bool,
     pub(super) timing: Timing,
     pub(super) participation: Participation,
     pub(super) view: Arc<View>,
@@ -178,6 +180,7 @@ impl Swim {
             cluster: packet::cluster_hash(&cluster),
             installation: None,
             speaks,
+            is_program_too_old: |_| false,
             timing,
             participation: Participation::Member,
             view: Arc::new(View::new(1, vec![me])),
@@ -227,6 +230,11 @@ impl Swim {
         self.installation = Some(installation);
         self.mine.revision |= installation.in_revision();
         self.broadcast_mine();
+    }
+
+    /// Refuses the nodes for whose [version](crate::Member::version) the function returns true.
+    pub fn refuse_older_programs(&mut self, is_too_old: fn(&str) -> bool) {
+        self.is_program_too_old = is_too_old;
     }
 
     /// Returns the current members.
@@ -292,6 +300,8 @@ impl Swim {
             .collect();
         let mut strange: Vec<_> = nodes
             .filter(|node| !known.contains(&node.address))
+            // An older node would take each announcement for a new member, which then never answers.
+            .filter(|node| !self.strangers.was_too_old(now, node.address))
             .collect();
         strange.shuffle(&mut self.random);
         for node in strange.into_iter().take(JOIN_FAN_OUT) {

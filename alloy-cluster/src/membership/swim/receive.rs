@@ -100,6 +100,8 @@ impl Swim {
         let is_passed_on = news * 4 <= self.view.members().len() + 4;
         let told =
             (state.kind == SyncKind::Ask).then(|| Told::by(&state, &self.known, &self.attributes));
+        let mut identities = state.members.iter().map(|member| member.id());
+        let sender = identities.rfind(|identity| identity.name == *from).cloned();
         for member in state.members.into_iter().take(ATTRIBUTES_MAX) {
             let me = self.foca.identity();
             if member.id().name == me.name {
@@ -126,6 +128,10 @@ impl Swim {
                 self.attributes.insert(attributes);
             }
         }
+        // An older node has no cluster that this one could have joined.
+        if sender.is_some_and(|sender| self.refuse_if_too_old(now, &sender)) {
+            return self.settle(now);
+        }
         if let Some(told) = told {
             let answer = self.full_state(SyncKind::Answer, &told);
             self.push_message(from.clone(), answer);
@@ -146,7 +152,7 @@ impl Swim {
             Err(error) => return self.count(error),
         };
         let source = screened.header.src.clone();
-        if self.is_shut_out(&source) {
+        if self.refuse_if_too_old(now, &source) || self.is_shut_out(&source) {
             return;
         }
         // An address is no identity: the member that this packet is meant for is gone, and may have been of another cluster.

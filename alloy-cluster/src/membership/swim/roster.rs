@@ -9,6 +9,7 @@ use crate::membership::event::ClusterEvent;
 use crate::membership::node::Identity;
 use crate::membership::wire::codec::Attributes;
 use crate::membership::wire::installation::Installation;
+use crate::membership::wire::versions::MEMBER_VERSION_MIN;
 use crate::membership::{Member, Node, NodeName, Phase, View};
 
 impl Swim {
@@ -23,6 +24,7 @@ impl Swim {
             .map(|member| member.id().clone())
             .filter(|identity| !self.is_foreign(identity))
             .collect();
+        identities.retain(|identity| !self.refuse_if_too_old(now, identity));
         identities.sort_unstable_by(|a, b| a.name.cmp(&b.name));
         let members = self.attributes.with(|known| {
             let others = identities
@@ -35,14 +37,7 @@ impl Swim {
             ..View::new(self.view.epoch() + 1, members)
         };
         let next = self.attributes.with(|known| {
-            next.with_versions(|member| match known.get(&member.node.name) {
-                _ if member.node.name == self.mine.name => self.speaks.highest,
-                Some(known) if known.incarnation == member.node.incarnation => {
-                    known.versions().highest
-                }
-                _ => self.speaks.lowest,
-            })
-            .with_unknown(|node| {
+            next.with_unknown(|node| {
                 let is_other_life = |known: &Arc<Attributes>| known.incarnation != node.incarnation;
                 node.name != self.mine.name && known.get(&node.name).is_none_or(is_other_life)
             })
@@ -77,12 +72,22 @@ impl Swim {
         self.gossip_soon(now);
     }
 
-    /// Returns true if no packet is exchanged with a node of another installation, so that each forgets the other. This waits
-    /// until all members have a mark: one without would tell the node's own installation that it is down.
+    /// Returns true if no packet is exchanged with a node that is too old or of another installation, so that each forgets the other.
+    /// The latter waits until all members have a mark: one without would tell the node's own installation that it is down.
     pub(super) fn is_shut_out(&self, identity: &Identity) -> bool {
         let mut nodes = self.view.members().iter().map(|member| &member.node);
-        self.is_foreign(identity)
-            && nodes.all(|node| self.mark_of(&node.name, node.incarnation).is_some())
+        self.too_old(identity).is_some()
+            || self.is_foreign(identity)
+                && nodes.all(|node| self.mark_of(&node.name, node.incarnation).is_some())
+    }
+
+    /// Returns the attributes of a node if they show that it is too old to be a member. This is the only check of versions above the envelope
+    /// of a packet.
+    pub(super) fn too_old(&self, node: &Identity) -> Option<Arc<Attributes>> {
+        let attributes = self.attributes.of(&node.name, node.incarnation)?;
+        let is_too_old = attributes.versions().highest < MEMBER_VERSION_MIN
+            || (self.is_program_too_old)(&attributes.version);
+        is_too_old.then_some(attributes)
     }
 
     fn is_foreign(&self, identity: &Identity) -> bool {

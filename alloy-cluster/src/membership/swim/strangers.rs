@@ -1,5 +1,5 @@
-//! Nodes that cannot be members, because they belong to another cluster, have other keys or speak
-//! other versions.
+//! Nodes that cannot be members, because they belong to another cluster, have other keys, speak
+//! other versions or are too old.
 //!
 //! Their packets are refused, but not in silence: an event reports each address once a minute, and
 //! the node gets a notice, a packet that only shows its envelope. So it learns the reason, too, or
@@ -62,6 +62,15 @@ impl Strangers {
             speaks: None,
         };
         self.by_address.entry(address).or_insert(stranger)
+    }
+
+    /// Returns true if a node at this address has just been refused as too old.
+    pub(super) fn was_too_old(&self, now: Instant, address: SocketAddr) -> bool {
+        let refused = self
+            .by_address
+            .get(&address)
+            .and_then(|it| it.refused.as_ref());
+        matches!(refused, Some((ProblemKind::TooOld { .. }, at)) if now < *at + PAUSE_MAX)
     }
 
     /// Stores the versions that a notice tells.
@@ -182,6 +191,26 @@ impl Swim {
         if self.refuse(now, from, is_notice, kind.clone(), version) {
             self.push_event(ClusterEvent::Problem(self.problem(from, kind)));
         }
+    }
+
+    /// Returns true if the node is too old to be a member, and reports that. It gets no notice, because it knows none for this.
+    pub(super) fn refuse_if_too_old(&mut self, now: Instant, node: &Identity) -> bool {
+        let Some(attributes) = self.too_old(node) else {
+            return false;
+        };
+        let kind = ProblemKind::TooOld {
+            version: attributes.version.to_string(),
+        };
+        let stranger = self.strangers.of(now, node.address);
+        stranger.refused = Some((kind.clone(), now));
+        if is_due(now, &mut stranger.reported, REPORT_INTERVAL) {
+            self.push_event(ClusterEvent::Problem(PeerProblem {
+                name: Some(node.name.clone()),
+                address: node.address,
+                kind,
+            }));
+        }
+        true
     }
 
     /// Answers a refused packet with a notice in this version. Returns true if the problem has to be reported.

@@ -1,16 +1,12 @@
 //! The versions of the messages between members, and how two members choose one.
 //!
-//! | version | a member that speaks it |
-//! | --- | --- |
-//! | 1 | drops a message that has anything unknown in it |
-//! | 2 | skips kinds and trailing fields that it does not know; its packets tell the versions that it speaks |
-//! | 3 | reports its backlogs, and the keys that it cannot work on; its packets are those of version 2 |
-//! | 4 | ranks by the zones of keys and by pins, reports its load, and takes attachments; the same packets |
-//! | 5 | reads the extension of a backlog's report, which is about copies of logs; the same packets |
+//! A member announces its versions in its attributes. One whose highest version is below [`MEMBER_VERSION_MIN`] is refused
+//! at the join (`swim/roster.rs`), so no other code asks for versions.
 //!
-//! A member announces its versions in its attributes, which gossip brings to all members, also
-//! through members of version 1. Two members use the highest version that both speak. A node whose
-//! versions are not known yet is addressed in the lowest one.
+//! Packets have the highest version that both nodes speak. A node whose versions are not known yet is addressed in the lowest one.
+//! A packet of version 1 tells no other versions, and those of the versions 2 to 5 are alike.
+//!
+//! IMPORTANT: packets of version 1 must stay readable, because the last release greets unknown nodes with them.
 //!
 //! A new field or kind needs a new version, unless it does not matter who receives it.
 
@@ -23,8 +19,8 @@ pub(crate) struct Versions {
     pub(crate) highest: u8,
 }
 
-/// The version from which on members know zones of keys, pins, loads and attachments.
-pub(crate) const PLACEMENT_VERSION: u8 = 4;
+/// The version that each member has to speak, which is that of the last release.
+pub(crate) const MEMBER_VERSION_MIN: u8 = 5;
 /// The highest version that the four bits in a revision can tell.
 const IN_REVISION_MAX: u8 = 16;
 /// The bits of a revision that count the changes. The other bits tell the versions and the installation.

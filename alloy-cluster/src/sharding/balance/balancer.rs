@@ -10,7 +10,6 @@ use super::plan::{LIMIT, Loaded, Situation};
 use super::wire::{AGE_UNKNOWN, MARK, Message, Report};
 use super::workload::{KeyCost, Load, Workload};
 use crate::hash::mix;
-use crate::membership::wire::versions::PLACEMENT_VERSION;
 use crate::membership::{Member, NodeName, Phase, View};
 use crate::timeouts::ROUND_INTERVAL;
 
@@ -480,8 +479,7 @@ impl Balancer {
             .skip(first)
             .take(members.len())
             .map(|member| &member.node.name);
-        let name =
-            names.find(|name| **name != self.me && self.view.understands(name, PLACEMENT_VERSION));
+        let name = names.find(|name| **name != self.me && self.view.is_admitted(name));
         if let Some(name) = name.cloned() {
             self.send_loads(now, &name, true);
         }

@@ -29,8 +29,6 @@ use crate::ConsumeError;
 use alloy_ownership::{Ownership, REQUEST_BYTES_MAX, Recipient, Relay, Route, Undelivered};
 use alloy_system::inherit;
 
-/// The first version of the cluster's protocol in which members share series.
-const SINCE_VERSION: u8 = 3;
 /// The interval at which the destination is compared with the last one.
 const TICK: Duration = Duration::from_millis(500);
 /// The longest time that a sender waits for other members. A dead member is replaced within 4 s with the profile `lan`,
@@ -330,7 +328,7 @@ impl<L: LocalWriter> OneWriter<L> {
         if state.epoch.replace(route.epoch()) != Some(route.epoch()) {
             let members: Vec<_> = route
                 .others()
-                .filter(|(name, _)| route.understands(name, SINCE_VERSION))
+                .filter(|(name, _)| route.is_admitted(name))
                 .collect();
             state
                 .writers

@@ -46,6 +46,5 @@ fn can_hand_over(logs: &Logs) -> bool {
         return false;
     }
     let dispatcher = link.lock();
-    // Older members adopt no copies, and take records without holding a copy.
-    !dispatcher.has_heirs() || dispatcher.status().lack_of_copy.is_none()
+    dispatcher.has_heirs() && dispatcher.status().lack_of_copy.is_none()
 }

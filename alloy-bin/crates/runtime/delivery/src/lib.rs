@@ -41,7 +41,7 @@ use tokio_util::sync::CancellationToken;
 
 use alloy_component::{Attempt, ConsumeError, Removal};
 use alloy_formats::telemetry::{Collect, Page, metrics};
-use alloy_ownership::{Ownership, Relay};
+use alloy_ownership::Ownership;
 pub use group::Group;
 pub use kept_wals::KeptWals;
 pub use metrics::EndpointMetrics;
@@ -107,8 +107,8 @@ pub struct Outbox {
     endpoint_log: Arc<EndpointLog>,
     sender: Arc<Sender>,
     logs: Arc<Logs>,
-    /// The means to hand the logs to other members, in a cluster.
-    cluster: Arc<OnceLock<(Ownership, Relay)>>,
+    /// Set in a cluster.
+    ownership: Arc<OnceLock<Ownership>>,
 }
 
 impl Outbox {
@@ -137,7 +137,7 @@ impl Outbox {
             endpoint_log: logs.own.endpoint_log.clone(),
             sender: logs.own.clone(),
             logs,
-            cluster: Arc::default(),
+            ownership: Arc::default(),
         }
     }
 
@@ -154,8 +154,7 @@ impl Outbox {
         else {
             return;
         };
-        let relay = ownership.relay(destination.id(), Arc::downgrade(&self.logs) as _);
-        self.cluster.get_or_init(|| (ownership.clone(), relay));
+        self.ownership.get_or_init(|| ownership.clone());
         self.logs.link.get_or_init(|| Link::Cluster(destination));
     }
 
@@ -385,7 +384,7 @@ impl Outbox {
 
     /// Returns the last work on the logs, if this is a member that leaves its cluster.
     fn leaving(&self) -> Option<Leaving<'_>> {
-        let (ownership, _) = self.cluster.get()?;
+        let ownership = self.ownership.get()?;
         self.leaving_until(ownership.leave_deadline()?)
     }
 
@@ -399,7 +398,6 @@ impl Outbox {
     }
 
     fn leaving_until(&self, deadline: Instant) -> Option<Leaving<'_>> {
-        let (ownership, relay) = self.cluster.get()?;
         let link @ Link::Cluster(destination) = self.logs.link.get()? else {
             return None;
         };
@@ -407,8 +405,6 @@ impl Outbox {
             logs: &self.logs,
             link,
             destination,
-            relay,
-            member: ownership.me(),
             deadline,
             does_member_stay: false,
         })

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! request: 4, id (8 bytes), deadline (8), content    answer: 1 taken, id, reply
-//!          0, id, content (before version 3)                 2 refused, id, reason
+//!          0, id, content (only received)                    2 refused, id, reason
 //!                                                            3 unknown, id
 //!                                                            5 expired, id, time (8)
 //! ```
@@ -57,9 +57,8 @@ const CLOCK_AGE_MAX: Duration = Duration::from_secs(60);
 const CLOCK_DRIFT_MAX: Duration = Duration::from_millis(60);
 /// The number of answers that wait for the sender of a request. If one is dropped, the next repetition brings it again.
 const ANSWERS_MAX: usize = 8;
-/// The first version of the protocol in which requests have deadlines.
-const DEADLINES_SINCE_VERSION: u8 = 3;
 
+/// Version 0.6.0 sends this kind to a member whose attributes it does not have yet.
 const REQUEST_WITHOUT_DEADLINE: u8 = 0;
 const TAKEN: u8 = 1;
 const REFUSED: u8 = 2;
@@ -313,13 +312,7 @@ impl Relay {
         let mut question = self.core.requests.open(ANSWERS_MAX);
         let id = question.id;
         let mut validity = VALIDITY.start;
-        // Older members get the whole request each time.
-        let is_older = !self.member.view().understands(&to, DEADLINES_SINCE_VERSION);
-        let mut interval = if is_older {
-            REPEAT_INTERVAL.end
-        } else {
-            REPEAT_INTERVAL.start
-        };
+        let mut interval = REPEAT_INTERVAL.start;
         // The time until which the member may take a copy that was sent.
         let mut expiry = None;
         // A silent member gets no new copy, because its deadline would delay the data for the next owner.
@@ -327,9 +320,7 @@ impl Relay {
         loop {
             let view = self.member.view();
             let answer = if view.index_of(&to).is_some() {
-                let request = if !view.understands(&to, DEADLINES_SINCE_VERSION) {
-                    encode(REQUEST_WITHOUT_DEADLINE, id, content)
-                } else if let Some(clock) = self.clock_of(&to).filter(|_| needs_copy) {
+                let request = if let Some(clock) = self.clock_of(&to).filter(|_| needs_copy) {
                     needs_copy = false;
                     let request = encode_request(id, clock.after(validity), content);
                     expiry = Some(Instant::now() + validity + CLOCK_DRIFT_MAX);
@@ -427,9 +418,9 @@ impl Route {
         others.map(|(_, member)| (member.node.name.as_str(), member.node.incarnation))
     }
 
-    /// True if the member speaks this version of the protocol.
-    pub fn understands(&self, member: &str, version: u8) -> bool {
-        self.view.understands(&NodeName::from(member), version)
+    /// Returns true if the member has passed the check at the join.
+    pub fn is_admitted(&self, member: &str) -> bool {
+        self.view.is_admitted(&NodeName::from(member))
     }
 
     /// Returns true if the same members own the same keys.

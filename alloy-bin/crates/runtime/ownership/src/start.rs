@@ -21,6 +21,9 @@ use crate::member::local::Peers;
 use crate::options::StartOptions;
 use crate::service::Ownership;
 
+/// The major and minor version of the last release, which is the oldest that works in one cluster with this one.
+const LAST_RELEASE: (u32, u32) = (0, 6);
+
 /// A started node.
 pub struct Joined {
     /// The distribution of keys over the members.
@@ -136,6 +139,7 @@ pub async fn start(options: StartOptions) -> anyhow::Result<Joined> {
         .handle()
         .spawn(inherit(bind_node(config, listen, links)));
     let (cluster, mut driver) = finished(binding.await).context("cannot start the cluster")?;
+    driver.refuse_older_programs(is_before_last_release);
     driver.follow(pulse.clone());
     if let Some(storage) = &options.storage {
         keys.set_optional(options.optional_keys_file.as_deref(), storage);
@@ -262,5 +266,34 @@ impl MemberTask {
         // The ports are free when this function returns.
         driver.abort();
         let _cancelled = driver.await;
+    }
+}
+
+/// Returns true if a member with this version is too old. A text that is no version proves nothing.
+fn is_before_last_release(version: &str) -> bool {
+    let mut numbers = version.split('.').map(|number| number.parse().ok());
+    let release = numbers.next().flatten().zip(numbers.next().flatten());
+    release.is_some_and(|release| release < LAST_RELEASE)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_members_before_the_last_release_are_too_old() {
+        for version in ["0.1.0", "0.5.0", "0.5.12"] {
+            assert!(is_before_last_release(version), "{version}");
+        }
+        for version in [
+            "0.6.0",
+            "0.10.0",
+            "1.0.0",
+            env!("CARGO_PKG_VERSION"),
+            "",
+            "0",
+        ] {
+            assert!(!is_before_last_release(version), "{version}");
+        }
     }
 }

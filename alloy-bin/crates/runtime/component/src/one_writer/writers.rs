@@ -57,8 +57,8 @@ pub(super) struct Writers {
     me: String,
     own: Status,
     peers: HashMap<String, Peer>,
-    /// True if a member has a version that writes whatever it receives.
-    has_older_member: bool,
+    /// True if a member has not passed the check at the join yet, so its destination is not known.
+    has_unknown_member: bool,
     refused: Option<Instant>,
     ticked: Instant,
     /// The time of the last change that may have moved series, and the number of such changes.
@@ -102,7 +102,7 @@ impl Writers {
             me,
             own: Status::new(destination, Ability::Writing),
             peers: HashMap::new(),
-            has_older_member: false,
+            has_unknown_member: false,
             refused: None,
             ticked: now,
             changed: now,
@@ -119,7 +119,7 @@ impl Writers {
         self.changes
     }
 
-    /// Sets the other members that know this protocol, with their incarnations, and the number of all other members.
+    /// Sets the other members that are admitted, with their incarnations, and the number of all other members.
     pub(super) fn set_members(&mut self, members: &[(&str, u64)], all: usize, now: Instant) {
         let mut before = std::mem::take(&mut self.peers);
         for (name, incarnation) in members.iter().copied() {
@@ -134,7 +134,7 @@ impl Writers {
             };
             self.peers.insert(name.to_owned(), known.unwrap_or(new));
         }
-        self.has_older_member = all > members.len();
+        self.has_unknown_member = all > members.len();
         self.note_change(now);
     }
 
@@ -285,7 +285,7 @@ impl Writers {
     /// Returns the time from which no other member writes the series of this one, or `None` if one may do so at any time. Two
     /// destinations may lead to the same series, for example while a new relabelling rule is rolled out.
     pub(super) fn sole_since(&self) -> Option<Instant> {
-        (!self.has_older_member && self.different() == 0).then_some(self.changed + SETTLING)
+        (!self.has_unknown_member && self.different() == 0).then_some(self.changed + SETTLING)
     }
 
     fn set_own(&mut self, destination: u64, ability: Ability, now: Instant) {

@@ -81,7 +81,9 @@ impl Dispatching {
 
     /// Ends all tasks. Requests in flight are awaited until `deadline`.
     pub(crate) async fn finish(mut self, deadline: Instant) {
-        *self.logs.is_running.lock().await = false;
+        self.logs
+            .has_run
+            .store(true, std::sync::atomic::Ordering::Relaxed);
         self.sending.values().for_each(Sending::close);
         for sending in std::mem::take(&mut self.sending).into_values() {
             sending.finish(deadline).await;
@@ -206,13 +208,7 @@ async fn use_disk(logs: Arc<Logs>, link: Link, action: Action) {
         }
         Action::Adopt(copy) => adopt(&logs, &link, copy).await,
         Action::RemoveCopy(copy) => logs.remove_copy(copy).await,
-        Action::RemoveLog(copy) => {
-            let _growing = logs.is_running.lock().await;
-            // An older member may have added records in the meantime.
-            if !link.lock().has_log(LogName::Adopted(copy)) {
-                logs.remove_adopted(copy).await;
-            }
-        }
+        Action::RemoveLog(copy) => logs.remove_adopted(copy).await,
         Action::Save(state) => {
             let is_saved = match &link {
                 Link::Cluster(destination) => destination.write_state(state).await,

@@ -7,10 +7,9 @@ use tokio::time::Instant;
 use super::dispatching::Dispatching;
 use super::link::Link;
 use super::logs::Logs;
-use super::older_members;
 use alloy_cluster::delivery::Dispatcher;
-use alloy_cluster::timeouts::CONFIRM_TIMEOUT;
-use alloy_ownership::{Destination, Relay};
+use alloy_cluster::timeouts::{CONFIRM_TIMEOUT, RETRY_INTERVAL};
+use alloy_ownership::Destination;
 
 /// The interval at which a member that leaves looks whether its records get fewer.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
@@ -24,8 +23,6 @@ pub(crate) struct Leaving<'a> {
     pub(crate) logs: &'a Logs,
     pub(crate) link: &'a Link,
     pub(crate) destination: &'a Destination,
-    pub(crate) relay: &'a Relay,
-    pub(crate) member: String,
     pub(crate) deadline: Instant,
     /// True if the member stays in the cluster without these logs.
     pub(crate) does_member_stay: bool,
@@ -69,12 +66,17 @@ impl Leaving<'_> {
         let is_over = |dispatcher: &Dispatcher| {
             dispatcher.is_paused() && (dispatcher.is_empty() || !dispatcher.has_heirs())
         };
-        link.wait_until(deadline, &is_over).await;
-        let status = link.lock().status();
-        let mut reason = status.lack_of_copy;
-        if is_over(&link.lock()) && !link.lock().is_empty() {
-            reason = older_members::hand_over(self, deadline).await;
-        }
+        let reason = loop {
+            link.wait_until(deadline, &is_over).await;
+            if link.lock().is_empty() || Instant::now() >= deadline {
+                break link.lock().status().lack_of_copy;
+            }
+            if self.destination.staying_members().is_empty() {
+                break Some("no member with this endpoint stays".to_owned());
+            }
+            // A member that stays has closed its logs, as during a reload, and may open them again.
+            tokio::time::sleep_until(deadline.min(Instant::now() + RETRY_INTERVAL)).await;
+        };
         self.log_result(before, reason);
         link.announce().await;
         let is_done = |dispatcher: &Dispatcher| {

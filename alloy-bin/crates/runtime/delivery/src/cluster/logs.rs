@@ -8,12 +8,13 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use alloy_wal::Position;
 use anyhow::Context as _;
-use tokio::sync::{Mutex as AsyncMutex, watch};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::link::Link;
@@ -47,8 +48,8 @@ pub(crate) struct Logs {
     pub(crate) link: OnceLock<Link>,
     /// The members that are gone and have left records.
     pub(crate) gone: watch::Sender<Vec<BacklogStatus>>,
-    /// True while logs can be adopted. Locked while an adopted log grows or is removed.
-    pub(super) is_running: AsyncMutex<bool>,
+    /// True once the dispatcher has run and ended.
+    pub(super) has_run: AtomicBool,
     /// Set if the WAL of a removed component is about to replace these logs, with its endpoint if that still runs.
     pub(crate) former: OnceLock<Option<Outbox>>,
     adopted: Mutex<BTreeMap<CopyName, Arc<Sender>>>,
@@ -60,7 +61,7 @@ impl Drop for Logs {
     /// backlog, and the other members would wait for that report after each interruption.
     fn drop(&mut self) {
         let has_runtime = tokio::runtime::Handle::try_current().is_ok();
-        let has_never_run = *self.is_running.get_mut();
+        let has_never_run = !*self.has_run.get_mut();
         if let Some(Link::Cluster(destination)) = self.link.get()
             && has_never_run
             && has_runtime
@@ -88,7 +89,7 @@ impl Logs {
             own: Arc::new(own),
             link: OnceLock::new(),
             gone: watch::Sender::default(),
-            is_running: AsyncMutex::new(true),
+            has_run: AtomicBool::new(false),
             former: OnceLock::new(),
             adopted: Mutex::new(adopted),
             copies: Mutex::new(copies),
@@ -406,7 +407,6 @@ fn options_in(
 }
 
 fn open_adopted(own: &Sender, name: CopyName, segment_bytes: u64) -> anyhow::Result<Arc<Sender>> {
-    // An older member that leaves waits for each sync.
     let options = options_in(own, ADOPTED, name, Duration::ZERO, segment_bytes);
     let log = EndpointLog::open_inner(&options, &own.endpoint_log, own.segments(), WINDOW)?;
     Ok(Arc::new(own.adopted(log, options)))

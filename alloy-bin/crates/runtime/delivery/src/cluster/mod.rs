@@ -12,7 +12,6 @@
 //! | `record_batch.rs` | the format of records between members |
 //! | `status.rs` | metrics, problems and log lines |
 //! | `leaving.rs` | the last work of a member that leaves |
-//! | `older_members.rs` | logs from and to members of version 0.2.0, which know no copies |
 //! | `clearance.rs` | the question whether this node has to send the lines of a shared file |
 //! | `owner_fence.rs` | the answer to that question, from the ownership module |
 //! | `file_order.rs` | reports the records of a shared file in their order |
@@ -25,7 +24,6 @@ mod laggards;
 pub(crate) mod leaving;
 pub(crate) mod link;
 pub(crate) mod logs;
-pub(crate) mod older_members;
 pub(crate) mod oldest_first;
 pub(crate) mod owner_fence;
 pub(crate) mod pacing;

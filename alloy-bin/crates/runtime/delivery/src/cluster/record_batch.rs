@@ -1,5 +1,4 @@
-//! The format in which records go to another member: one in each entry of a copy, or many in a request of a member of
-//! version 0.2.0 that leaves. Integers are little-endian.
+//! The format in which records go to another member, as entries of a copy. Integers are little-endian.
 //!
 //! ```text
 //! | version (1) | log (u64) | member | tenant | record ... |
@@ -86,14 +85,6 @@ impl RecordBatch {
             tenant,
             records,
         })
-    }
-
-    /// Returns the size of the bodies.
-    pub(crate) fn bytes(&self) -> u64 {
-        self.records
-            .iter()
-            .map(|(_, piece)| piece.body.len() as u64)
-            .sum()
     }
 
     /// Returns the records for an endpoint that is configured with this tenant. Data keeps the tenant of the leaving

@@ -873,3 +873,13 @@ async fn a_flush_in_a_cluster_waits_for_a_slow_answer_and_for_a_retry_of_other_d
         assert_eq!(one.outbox.log().lag_records, 0);
     }
 }
+
+impl crate::wal::endpoint_log::EndpointLog {
+    /// Stores pieces with their stamps, as a copy that is then adopted.
+    async fn accept_stamped(&self, pieces: &[(u64, crate::Piece)]) -> Result<(), crate::Error> {
+        let entries: Vec<_> = pieces.iter().cloned().map(Some).collect();
+        self.accept_copied(&entries).await?;
+        self.count_accepted(pieces.iter().map(|(_, piece)| u64::from(piece.items)).sum());
+        Ok(())
+    }
+}

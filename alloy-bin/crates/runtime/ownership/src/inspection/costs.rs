@@ -19,10 +19,8 @@ use crate::service::Ownership;
 
 /// The longest wait for the answers.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// The channel for questions about costs, and the version of the protocol from which on members answer them.
+/// The channel for questions about costs.
 pub(crate) const COSTS: &str = "#costs";
-
-const COSTS_VERSION: u8 = 4;
 
 /// The costs in samples per second, by the hash of the component's name and the key.
 pub(crate) type Costs = HashMap<(u64, u64), f64>;
@@ -76,7 +74,7 @@ impl Ownership {
         let me = self.member().name();
         let others: Vec<&NodeName> = members
             .iter()
-            .filter(|name| *name != me && view.understands(name, COSTS_VERSION))
+            .filter(|name| *name != me && view.is_admitted(name))
             .collect();
         let question = |id| {
             let mut question = vec![0];

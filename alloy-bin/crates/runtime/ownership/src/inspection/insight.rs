@@ -381,7 +381,7 @@ fn rank_reasons(placement: &Placement, first: &Member, ranking: &[&Member]) -> V
     let mut among = format!("the {} active members", ranking.len());
     match &placement.zone {
         Some(zone) if placement.is_zone_ignored => because.push(format!(
-            "its zone {zone} has no effect, because a member gives the targets other zones or none, or is of an older version"
+            "its zone {zone} has no effect, because a member gives the targets other zones or none"
         )),
         Some(zone) if *zone == first.zone => {
             let count = ranking.iter().filter(|member| member.zone == *zone).count();

@@ -236,6 +236,7 @@ fn change(event: &ClusterEvent) -> Change {
 fn problem_name(kind: &ProblemKind) -> &'static str {
     match kind {
         ProblemKind::OtherVersion { .. } => "a node of another version cannot join this one",
+        ProblemKind::TooOld { .. } => "a node of an older release is refused",
         ProblemKind::OtherKey => "packets with another key are refused (--cluster.keys-file)",
         ProblemKind::PacketsBlocked => "UDP is blocked between this node and another one",
         ProblemKind::StreamsBlocked { .. } => "TCP is blocked between this node and a member",

@@ -397,7 +397,7 @@ impl Shard {
     }
 
     /// Does the same as [`Shard::stopped`], with a continuation of the state that is too long for it. The next owner gets
-    /// both in one piece, unless it is of an older version.
+    /// both in one piece.
     pub fn stopped_with_attachment(&self, key: u64, state: Bytes, attachment: Bytes) {
         self.core.forget_notes(key);
         self.core.change(|handover, now| {

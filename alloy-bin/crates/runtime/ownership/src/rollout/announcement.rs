@@ -3,12 +3,7 @@
 //! ```text
 //! HASH                                                    no staged rollouts
 //! HASH STAGE VERSION WORK REASON (ROUND/ACCEPTED/UNSET)   WORK has 17 hexadecimal digits
-//! HASH STAGE VERSION +WORK REASON (DECISION)              version 0.4.0
-//! HASH STAGE VERSION WORK REASON                          version 0.3.0
 //! ```
-//!
-//! Older members take the part in parentheses for a part of the reason, and may repeat it. They never write 17 digits.
-//! Version 0.4.0 takes this member for one of 0.3.0, so it follows the verdicts and asks for no files.
 
 use std::sync::Arc;
 
@@ -18,6 +13,7 @@ use crate::member::local::LocalMember;
 
 /// The most bytes of a reason. Metadata has 512 bytes, of which the other fields take at most 167.
 const REASON_BYTES_MAX: usize = 340;
+/// Version 0.6.0 takes a status with fewer digits for one of an older format.
 const WORK_DIGITS: usize = 17;
 
 /// The progress of a member with one version of the configuration.
@@ -87,14 +83,12 @@ pub struct Status {
     pub work: u64,
     /// The reason for a refusal, or for the repetition of a trial. It begins with the name of the member that found it.
     pub reason: String,
-    /// The version that the member runs outside of trials. It is empty if an older member does not name it.
+    /// The version that the member runs outside of trials.
     pub accepted: Option<String>,
     /// This number rises whenever a trial of the version fails, and when an operator has it repeated.
     pub(super) round: u64,
     /// Each environment variable that the version reads has a bit, which is set if the member lacks the variable.
     pub(super) unset_variables: u64,
-    /// True for a member of 0.4.0 or before. Its verdicts count, but nobody waits for it.
-    pub(super) is_older: bool,
 }
 
 impl Status {
@@ -117,28 +111,17 @@ impl Status {
         let text = std::str::from_utf8(&member.metadata).ok()?;
         let mut fields = text.splitn(5, ' ').skip(1);
         let (name, version, work) = (fields.next()?, fields.next()?, fields.next()?);
-        let (mut reason, mut details) = (fields.next().unwrap_or_default(), "");
-        if work.starts_with('+') || work.len() == WORK_DIGITS {
-            (reason, details) = reason.strip_suffix(')')?.rsplit_once(" (")?;
-        }
-        let mut status = Status {
+        let (reason, details) = fields.next()?.strip_suffix(')')?.rsplit_once(" (")?;
+        let mut details = details.split('/');
+        Some(Status {
             stage: Stage::ALL.into_iter().find(|stage| stage.name() == name)?,
             version: version.to_owned(),
             work: u64::from_str_radix(work, 16).ok()?,
             reason: reason.to_owned(),
-            is_older: work.starts_with('+') || work.len() != WORK_DIGITS,
-            ..Status::default()
-        };
-        if status.is_older {
-            let accepted = if status.is_pending() { "" } else { version };
-            status.accepted = Some(accepted.to_owned());
-        } else {
-            let mut details = details.split('/');
-            status.round = details.next()?.parse().ok()?;
-            status.accepted = Some(details.next()?.to_owned()).filter(|it| !it.is_empty());
-            status.unset_variables = u64::from_str_radix(details.next()?, 16).ok()?;
-        }
-        Some(status)
+            round: details.next()?.parse().ok()?,
+            accepted: Some(details.next()?.to_owned()).filter(|it| !it.is_empty()),
+            unset_variables: u64::from_str_radix(details.next()?, 16).ok()?,
+        })
     }
 
     /// Cuts a reason, so that it fits into the metadata.

@@ -124,7 +124,7 @@ impl Rollout {
     pub fn awaited<'a>(&self, members: &'a [Member]) -> Vec<&'a str> {
         let mut names = Vec::new();
         for (name, status) in self.others(members) {
-            let is_alike = !status.is_older && status.accepted == self.own.accepted;
+            let is_alike = status.accepted == self.own.accepted;
             if is_alike && status.version != self.own.version && self.own.stage.is_open() {
                 names.push(name.as_str());
             }
@@ -256,15 +256,15 @@ impl Rollout {
     fn refusal<'a>(&self, peers: &[&'a Member]) -> Option<&'a str> {
         let rounds = peers.iter().map(|(_, status)| status.round);
         let newest = rounds.fold(self.own.round, u64::max);
-        let finder = peers.iter().find(|(name, status)| {
-            status.is_refused_by(name) && (status.is_older || status.round == newest)
-        });
+        let finder = peers
+            .iter()
+            .find(|(name, status)| status.is_refused_by(name) && status.round == newest);
         finder.map(|(_, status)| status.reason.as_str())
     }
 
     /// Joins the newest round, and learns why it has begun.
     fn follow_rounds(&mut self, peers: &[&Member]) {
-        for (_, status) in peers.iter().filter(|(_, status)| !status.is_older) {
+        for (_, status) in peers {
             if status.round > self.own.round {
                 self.begin_round(status.round, &status.reason);
             } else if status.round == self.own.round && self.own.reason.is_empty() {
@@ -325,10 +325,10 @@ impl Rollout {
         let mut have_passed = self.own.stage == Stage::Passed;
         let (mut is_first, mut is_tried, mut has_one_passed) = (true, false, false);
         for (name, status) in peers {
-            let is_current = status.is_older || status.round == self.own.round;
+            let is_current = status.round == self.own.round;
             is_tried |= is_current && status.stage.is_on_trial();
             has_one_passed |= is_current && status.stage == Stage::Passed;
-            if !status.is_older && status.is_pending() && status.accepted.is_some() {
+            if status.is_pending() && status.accepted.is_some() {
                 are_ready &= is_current && status.stage != Stage::Observing;
                 have_passed &= is_current && status.stage == Stage::Passed;
                 is_first &= own < (Reverse(status.work.count_ones()), name);
@@ -366,7 +366,7 @@ impl Rollout {
             self.remember(before);
         }
         self.begin_round(0, "");
-        // Version 0.3.0 follows without a trial if the work of an accepted version covers its own.
+        // The bits tell the others that this member has not merely started with the version.
         (self.own.stage, self.own.work) = (stage, u64::MAX);
         (self.provisional, self.is_ahead, self.is_revert) = (None, false, false);
     }

@@ -568,34 +568,6 @@ fn a_member_without_the_flag_neither_approves_a_version_nor_delays_it() {
 }
 
 #[test]
-fn the_verdict_of_an_older_member_binds_the_members_with_its_files() {
-    // Both versions repeat the whole reason of a newer member.
-    let rests = ["3 m0: why (9/old/0)", "+3 m0: why (9/old/0) (99/0/good/1)"];
-    let verdicts = [
-        ("refused", GOOD, OLD),
-        ("accepted", GOOD, GOOD),
-        ("forced", GOOD, GOOD),
-    ];
-    for rest in rests {
-        for (stage, version, wanted) in verdicts {
-            let mut world = World::new(NetworkOptions::healthy(1), &[0b11; 3]);
-            world.agent("m0").rollout = None;
-            world.write(GOOD, 0);
-            world.first();
-            for (version, wanted) in [(BAD, None), (version, Some(wanted))] {
-                let metadata = format!("hash {stage} {version} {rest}");
-                world.network.set_metadata("m0", metadata.as_bytes());
-                world.run_for(MOMENT);
-                match wanted {
-                    Some(wanted) => assert!(world.all_accept(wanted), "{metadata}"),
-                    None => assert_eq!(world.in_stage(Stage::Trying).len(), 1, "{metadata}"),
-                }
-            }
-        }
-    }
-}
-
-#[test]
 fn only_a_revert_interrupts_a_trial_on_all_members() {
     for (next, wanted) in [(OLD, OLD), (BAD, RELABELED)] {
         let mut world = even_world(2);

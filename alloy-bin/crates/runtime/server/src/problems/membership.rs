@@ -214,7 +214,7 @@ fn title(kind: &str) -> &'static str {
     match kind {
         "other_cluster" => "Another cluster name",
         "other_key" => "Another cluster key",
-        "other_version" => "Versions without a common protocol",
+        "other_version" => "Versions that form no cluster",
         "packets_blocked" => "UDP blocked",
         "streams_blocked" => "TCP blocked",
         "clock_differs" => "Clocks differ",

@@ -37,8 +37,6 @@ pub(crate) fn routes() -> Router<Arc<State>> {
         .route("/component/{*id}", get(components::details))
         .route("/debug/{*id}", get(tail::page))
         .route("/delivery", get(logs::page))
-        // The released address of that page.
-        .route("/logs", get(logs::page))
         // The addresses of Alloy's pages.
         .route("/graph", get(async || Redirect::permanent("/components")))
         .route(

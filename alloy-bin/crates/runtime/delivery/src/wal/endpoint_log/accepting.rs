@@ -106,20 +106,6 @@ impl EndpointLog {
         Ok(())
     }
 
-    /// Stores pieces that another member has accepted, each with the time of that, and waits until they are in the
-    /// file. After an error the first of them may be stored.
-    pub(crate) async fn accept_stamped(&self, pieces: &[(u64, Piece)]) -> Result<(), Error> {
-        let mut staged = Vec::with_capacity(pieces.len());
-        for (stamp_ms, piece) in pieces {
-            staged.push(self.append_at(std::slice::from_ref(piece), *stamp_ms)?);
-        }
-        for ((end, round), (_, piece)) in staged.iter().zip(pieces) {
-            self.written(*end, round).await?;
-            self.count_accepted(piece.items.into());
-        }
-        Ok(())
-    }
-
     pub(crate) fn count_accepted(&self, items: u64) {
         add(&self.metrics.accepted_items, items);
         self.account.store(items);

@@ -8,10 +8,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use alloy_cluster::NodeName;
 use alloy_cluster::handovers::Activity;
 use alloy_cluster::jobs::StateFile;
 use alloy_cluster::network::Incoming;
-use alloy_cluster::{NodeName, Phase};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio_util::sync::CancellationToken;
@@ -30,8 +30,6 @@ use alloy_system::{finished, join, storage};
 
 /// The pause after a failed write, and between two looks of a member that hears no other one.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// The version of the protocol from which on members answer lookups.
-const SINCE_VERSION: u8 = 3;
 /// The time for which changes are collected before they are written.
 const WRITE_DELAY: Duration = Duration::from_millis(10);
 /// The interval at which unused states are removed.
@@ -191,10 +189,6 @@ impl Task {
             .iter()
             .filter(|member| member.node.name != *self.local.name() && !is_held_back(member));
         let keeper = self.shard.keeper();
-        // The version of a joining member may not be known yet.
-        let others = others.filter(|other| {
-            other.phase == Phase::Joining || view.understands(&other.node.name, SINCE_VERSION)
-        });
         let others: Vec<NodeName> = others.map(|other| other.node.name.clone()).collect();
         if self.lookups.poll_deadline().is_some() {
             let living = self
