@@ -33,7 +33,7 @@ from lib import OPTIONS, fail, find
 from lib.testing import LIMIT_S, STARTED, enter_namespaces, supervise
 from lib.tools import restart_with
 
-restart_with("shapes", ["cramjam==2.16.0"])
+restart_with("shapes", ["cramjam==2.16.1"])
 
 from shape import SCENARIOS
 from shape.results import Result, print_results

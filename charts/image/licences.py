@@ -104,6 +104,8 @@ def standard_text(crate: Json) -> str:
         return apache()
     if crate["license"] == "MIT":
         return MIT
+    if crate["license"] == "0BSD":
+        return "The licence 0BSD asks for no notice."
     sys.exit(
         f"{crate['name']} has no licence file, and the text of {crate['license']} is not known: add it to charts/image/licences.py"
     )
