@@ -58,7 +58,7 @@ ENDPOINTS = {
 OTLP = f"""
 prometheus.scrape "otlp" {{ targets = [{{__address__ = "127.0.0.1:8000"}}]; scrape_interval = "1s"; scrape_timeout = "1s"; forward_to = [otelcol.receiver.prometheus.a.receiver] }}
 otelcol.receiver.prometheus "a" {{ output {{ metrics = [otelcol.exporter.otlphttp.a.input] }} }}
-otelcol.auth.sigv4 "a" {{ region = "eu-west-1"; service = "xray"; assume_role {{ arn = "second"; session_name = "mine"; sts_region = "us-east-2" }} }}
+otelcol.auth.sigv4 "a" {{ region = "eu-west-1"; service = "xray"; assume_role {{ arn = "arn:aws:iam::123456789012:role/second"; session_name = "mine"; sts_region = "us-east-2" }} }}
 otelcol.exporter.otlphttp "a" {{ client {{ endpoint = "{URL}"; auth = otelcol.auth.sigv4.a.handler }} }}
 """
 ENVIRONMENT = {
@@ -92,6 +92,8 @@ class Cloud(Quiet):
             and self.headers["Metadata-Flavor"] == "Google"
         ):
             self.give(f"machine {fields['scopes']}")
+        elif path == "/sts/":
+            self.assume(fields, self.signer(b""))
         else:
             self.answer(200, b"a 1\n", Content_Type="text/plain")
 
@@ -106,19 +108,18 @@ class Cloud(Quiet):
         elif self.path == "/impersonate":
             token = f"{json.loads(body)['scope'][0]} for {self.headers['Authorization']}"
             self.answer(200, json.dumps({"accessToken": token, "expireTime": soon()}).encode())
-        elif self.path == "/sts":
+        elif self.path == "/sts/":
             form = dict(urllib.parse.parse_qsl(body.decode()))
-            key = ":".join(
-                [
-                    form["RoleArn"],
-                    form["RoleSessionName"],
-                    form.get("WebIdentityToken") or self.signer(body),
-                ]
-            )
-            keys = f"<a><AccessKeyId>{key}</AccessKeyId><SecretAccessKey>of {key}</SecretAccessKey><Expiration>{soon()}</Expiration></a>"
-            self.answer(200, keys.encode())
+            self.assume(form, form["WebIdentityToken"])
         else:
             self.give(token_for(self.path, dict(urllib.parse.parse_qsl(body.decode()))))
+
+    def assume(self, form: dict[str, str], proof: str) -> None:
+        key = "_".join([form["RoleArn"].split("/")[-1], form["RoleSessionName"], proof])
+        keys = f"<AccessKeyId>{key}</AccessKeyId><SecretAccessKey>of {key}</SecretAccessKey>"
+        keys += f"<SessionToken>t</SessionToken><Expiration>{soon()}</Expiration>"
+        result = f"{form['Action']}Result"
+        self.answer(200, f"<a><{result}><Credentials>{keys}</Credentials></{result}></a>".encode())
 
     def give(self, token: str) -> None:
         self.answer(200, json.dumps({"access_token": token, "expires_in": "4"}).encode())
@@ -130,8 +131,11 @@ class Cloud(Quiet):
             self.headers["Authorization"],
         )[0]
         headers = "".join(f"{name}:{self.headers[name]}\n" for name in names.split(";"))
+        path, _, query = self.path.partition("?")
+        fields = sorted(urllib.parse.parse_qsl(query))
+        query = urllib.parse.urlencode(fields, quote_via=urllib.parse.quote)
         request = "\n".join(
-            ["POST", self.path, "", headers, names, hashlib.sha256(body).hexdigest()]
+            [self.command, path, query, headers, names, hashlib.sha256(body).hexdigest()]
         )
         text = "\n".join(
             [
@@ -144,7 +148,8 @@ class Cloud(Quiet):
         digest = f"AWS4of {key}".encode()
         for part in [*scope.split("/"), text]:
             digest = hmac.digest(digest, part.encode(), "sha256")
-        return ":".join([key, *scope.split("/")[1:3]]) if digest.hex() == signature else "invalid"
+        signer = "_".join([key, *scope.split("/")[1:3]]).replace("-", "_")
+        return signer if digest.hex() == signature else "invalid"
 
 
 def soon() -> str:
@@ -269,7 +274,7 @@ def converted() -> str:
 
 def expect(subject: str, names: set[str]) -> None:
     wanted = {name: "Bearer " + ENDPOINTS[name][1].replace("SUBJECT", subject) for name in names}
-    wanted["otlp"] = f"second:mine:first:alloy:{subject}:us-east-2:sts:eu-west-1:xray"
+    wanted["otlp"] = f"second_mine_first_alloy_{subject}_us_east_2_sts_eu_west_1_xray"
     for name, value in wanted.items():
         wait_until(f"{name} gets {value}", lambda name=name, value=value: value in SEEN[name])
     say(f"{len(wanted)} endpoints get their credentials for the token {subject!r}")

@@ -45,7 +45,6 @@ impl HttpClientOptions {
             add(name.as_str().as_bytes());
             add(value.as_bytes());
         }
-        let hash = hash.finalize();
-        hash.iter().map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(hash.finalize())
     }
 }

@@ -3,25 +3,23 @@
 //! | file | content |
 //! | --- | --- |
 //! | `options.rs` | the arguments: the block `sigv4`, and those of `discovery.ec2` |
-//! | `signature.rs` | Signature Version 4 |
+//! | `signature.rs` | Signature Version 4, by `reqsign` |
 //! | `signer.rs` | keeps the keys until they expire |
 //! | `sources.rs` | the places where keys are found, in their order |
-//! | `servers.rs` | temporary keys from STS, from a container's credentials server, and from instance metadata |
-//! | `profiles.rs` | the shared files `~/.aws/credentials` and `~/.aws/config` |
+//! | `access.rs` | the variables, files and servers that `reqsign` may use |
 //!
-//! No server has a built-in address but STS: instance metadata is read only if a variable names it.
+//! A container's credentials server and instance metadata are asked only if a variable names them.
 
+mod access;
 mod options;
-mod profiles;
-mod servers;
 mod signature;
 mod signer;
 mod sources;
 
+#[cfg(test)]
+pub(super) use access::Variables;
 pub use options::AwsOptions;
 pub(super) use signer::Signer;
-#[cfg(test)]
-pub(super) use sources::Variables;
 
 #[cfg(test)]
 mod tests;

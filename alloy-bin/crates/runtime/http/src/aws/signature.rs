@@ -1,161 +1,93 @@
-//! AWS Signature Version 4, by the section "Create a signed AWS API request" of the IAM User Guide.
-//! The path is encoded twice, which is right for all services but S3.
+//! AWS Signature Version 4, with the settings of all services but S3.
 
-use anyhow::Context;
-use aws_lc_rs::hmac;
-use http::{HeaderName, HeaderValue, Request, Uri, header};
-use jiff::Timestamp;
-use percent_encoding::percent_decode_str;
-use sha2::{Digest, Sha256};
+use aws_lc_rs::{digest, hmac};
+use http::request::Parts;
+use http::{Request, header};
+use reqsign_aws_v4::{
+    Credential, PayloadChecksumMode, PayloadHash, PercentEncodingMode, RequestSigner,
+    UriPathNormalizationMode,
+};
+use reqsign_core::crypto::CryptoProvider;
+use reqsign_core::hash::hex_sha256;
+use reqsign_core::{Context, Error, SignRequest};
 
-use super::super::client::escape;
-use super::super::credentials::sensitive;
-use alloy_config::Secret;
-use alloy_formats::hex;
-
-const ALGORITHM: &str = "AWS4-HMAC-SHA256";
-const DATE: HeaderName = HeaderName::from_static("x-amz-date");
-const TOKEN: HeaderName = HeaderName::from_static("x-amz-security-token");
-
-/// An access key.
-#[derive(Debug, Clone, PartialEq)]
-pub(super) struct Keys {
-    /// The public ID.
-    pub(super) id: String,
-    /// The secret that signatures are made with.
-    pub(super) secret: Secret,
-    /// The token of a temporary key.
-    pub(super) token: Option<Secret>,
+/// Returns the signer for a service in a region.
+pub(super) fn signer_for(service: &str, region: &str) -> RequestSigner {
+    RequestSigner::new(service, region)
+        .with_percent_encoding_mode(PercentEncodingMode::Double)
+        .with_uri_path_normalization_mode(UriPathNormalizationMode::Enabled)
+        .with_payload_checksum_mode(PayloadChecksumMode::NoHeader)
 }
 
-/// Adds the headers of a signature that is valid for some minutes after `now`. The signature covers
-/// the method, the URL, the body, the content type and the headers of AWS; others may be changed on
-/// the way.
-pub(super) fn sign<B>(
+/// Adds the headers of a signature that is valid for some minutes. The signature covers the method,
+/// the URL, the body, the content type and the headers of AWS; others may be changed on the way.
+pub(super) async fn sign<B>(
     request: &mut Request<B>,
     body: &[u8],
-    keys: &Keys,
-    (region, service): (&str, &str),
-    now: Timestamp,
+    keys: &Credential,
+    signer: &RequestSigner,
 ) -> anyhow::Result<()> {
-    let time = now.strftime("%Y%m%dT%H%M%SZ").to_string();
-    request
-        .headers_mut()
-        .insert(DATE, HeaderValue::from_bytes(time.as_bytes())?);
-    if let Some(token) = &keys.token {
-        request
-            .headers_mut()
-            .insert(TOKEN, sensitive(token.expose())?);
+    let (mut head, ()) = Request::new(()).into_parts();
+    (head.method, head.uri) = (request.method().clone(), request.uri().clone());
+    for (name, value) in request.headers() {
+        if name == header::CONTENT_TYPE || name.as_str().starts_with("x-amz-") {
+            head.headers.append(name, value.clone());
+        }
     }
-    let (headers, names) = canonical_headers(request)?;
-    let uri = request.uri();
-    let canonical = [
-        request.method().as_str(),
-        &canonical_path(uri.path()),
-        &canonical_query(uri.query().unwrap_or_default()),
-        &headers,
-        &names,
-        &hex(&Sha256::digest(body)),
-    ]
-    .join("\n");
-    let date = &time[..8];
-    let scope = format!("{date}/{region}/{service}/aws4_request");
-    let text = format!(
-        "{ALGORITHM}\n{time}\n{scope}\n{}",
-        hex(&Sha256::digest(canonical))
-    );
-    let first = format!("AWS4{}", keys.secret.expose()).into_bytes();
-    let key = [date, region, service, "aws4_request"]
-        .iter()
-        .fold(first, |key, part| sign_text(&key, part.as_bytes()));
-    let signature = hex(&sign_text(&key, text.as_bytes()));
-    let value = format!(
-        "{ALGORITHM} Credential={}/{scope}, SignedHeaders={names}, Signature={signature}",
-        keys.id
-    );
-    request
-        .headers_mut()
-        .insert(header::AUTHORIZATION, sensitive(&value)?);
+    let hash = PayloadHash::new(hex_sha256(&Hashes, body)?)?;
+    head.extensions.insert(hash);
+    let context = Context::new().with_crypto(Hashes);
+    signer
+        .sign_request(&context, &mut head, Some(keys), None)
+        .await?;
+    // The client writes this header itself, and HTTP/2 has none.
+    head.headers.remove(header::HOST);
+    request.headers_mut().extend(head.headers);
     Ok(())
 }
 
-/// Returns the HMAC of a text with SHA-256.
-fn sign_text(key: &[u8], text: &[u8]) -> Vec<u8> {
-    hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), text)
-        .as_ref()
-        .to_vec()
-}
+/// The signer of requests to STS.
+#[derive(Debug)]
+pub(super) struct StsSigner(pub(super) RequestSigner);
 
-/// Returns the signed headers, each on a line, and their names.
-fn canonical_headers<B>(request: &Request<B>) -> anyhow::Result<(String, String)> {
-    let mut headers = vec![("host", host(request.uri())?)];
-    for name in request.headers().keys().map(HeaderName::as_str) {
-        if name != "content-type" && !name.starts_with("x-amz-") {
-            continue;
+impl SignRequest for StsSigner {
+    type Credential = Credential;
+
+    async fn sign_request(
+        &self,
+        context: &Context,
+        head: &mut Parts,
+        keys: Option<&Credential>,
+        validity: Option<std::time::Duration>,
+    ) -> reqsign_core::Result<()> {
+        // NOTE: reqsign writes a space in a tag as `+`, and would sign that as a plus sign.
+        if let Some((url, query)) = head.uri.to_string().split_once('?') {
+            head.uri = format!("{url}?{}", query.replace('+', "%20")).parse()?;
         }
-        let values = request.headers().get_all(name).iter();
-        let values: Vec<String> = values
-            .map(|value| {
-                let value = str::from_utf8(value.as_bytes())
-                    .with_context(|| format!("the header {name} cannot be signed"))?;
-                Ok(value.split_ascii_whitespace().collect::<Vec<_>>().join(" "))
-            })
-            .collect::<anyhow::Result<_>>()?;
-        headers.push((name, values.join(",")));
+        self.0.sign_request(context, head, keys, validity).await
     }
-    headers.sort_unstable();
-    let lines = headers
-        .iter()
-        .map(|(name, value)| format!("{name}:{value}\n"))
-        .collect();
-    let names: Vec<&str> = headers.iter().map(|(name, _)| *name).collect();
-    Ok((lines, names.join(";")))
 }
 
-/// Returns the header `Host` as the client sends it: without the port that the scheme implies.
-fn host(uri: &Uri) -> anyhow::Result<String> {
-    let host = uri.host().context("the URL has no host")?;
-    let implied = if uri.scheme_str() == Some("https") {
-        443
-    } else {
-        80
-    };
-    Ok(match uri.port_u16().filter(|port| *port != implied) {
-        Some(port) => format!("{host}:{port}"),
-        None => host.to_owned(),
-    })
-}
+/// The hashes of the TLS library. reqsign has none of its own, and needs SHA-1 only for other clouds.
+#[derive(Debug)]
+pub(super) struct Hashes;
 
-/// Returns the path without empty and dot segments, with each segment encoded once more.
-fn canonical_path(path: &str) -> String {
-    let mut segments = Vec::new();
-    for segment in path.split('/') {
-        match segment {
-            "" | "." => {}
-            ".." => drop(segments.pop()),
-            segment => segments.push(escape(segment)),
-        }
+impl CryptoProvider for Hashes {
+    fn sha256(&self, input: &[u8]) -> reqsign_core::Result<[u8; 32]> {
+        let hash = digest::digest(&digest::SHA256, input);
+        Ok(hash.as_ref().try_into().expect("SHA-256 has 32 bytes"))
     }
-    let is_folder = path.ends_with('/') || segments.is_empty();
-    segments
-        .iter()
-        .map(|segment| format!("/{segment}"))
-        .chain(is_folder.then(|| "/".to_owned()))
-        .collect()
-}
 
-/// Returns the parameters in the order of their names, with exactly the characters encoded that need it.
-fn canonical_query(query: &str) -> String {
-    let encoded = |text: &str| escape(&percent_decode_str(text).decode_utf8_lossy());
-    let parameters = query.split('&').filter(|parameter| !parameter.is_empty());
-    let mut parameters: Vec<(String, String)> = parameters
-        .map(|parameter| parameter.split_once('=').unwrap_or((parameter, "")))
-        .map(|(name, value)| (encoded(name), encoded(value)))
-        .collect();
-    parameters.sort_unstable();
-    let parameters: Vec<String> = parameters
-        .iter()
-        .map(|(name, value)| format!("{name}={value}"))
-        .collect();
-    parameters.join("&")
+    fn hmac_sha256(&self, key: &[u8], input: &[u8]) -> reqsign_core::Result<[u8; 32]> {
+        let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), input);
+        Ok(tag.as_ref().try_into().expect("SHA-256 has 32 bytes"))
+    }
+
+    fn sha1(&self, _: &[u8]) -> reqsign_core::Result<[u8; 20]> {
+        Err(Error::unexpected("signatures of AWS use no SHA-1"))
+    }
+
+    fn hmac_sha1(&self, _: &[u8], _: &[u8]) -> reqsign_core::Result<[u8; 20]> {
+        Err(Error::unexpected("signatures of AWS use no SHA-1"))
+    }
 }

@@ -5,16 +5,15 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
 use http::Request;
-use jiff::Timestamp;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::super::options::ConnectionOptions;
 use super::super::retry_after::with_next_try;
+use super::access::{Access, Variables};
 use super::options::AwsOptions;
-use super::servers::Servers;
-use super::signature::sign;
-use super::sources::{Session, Variables, find};
+use super::signature::{sign, signer_for};
+use super::sources::{Session, find};
 use alloy_system::{Fault, report};
 
 const NOT_RENEWED: Fault = Fault::warning(
@@ -31,8 +30,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// Signs requests with the keys that are valid now.
 pub(in super::super) struct Signer {
     options: AwsOptions,
-    variables: Variables,
-    servers: Servers,
+    access: Access,
     state: Mutex<State>,
 }
 
@@ -55,8 +53,7 @@ impl Signer {
     ) -> Self {
         Signer {
             options: options.clone(),
-            variables,
-            servers: Servers::new(connection),
+            access: Access::new(connection, variables),
             state: Mutex::default(),
         }
     }
@@ -68,8 +65,9 @@ impl Signer {
         body: &[u8],
     ) -> anyhow::Result<()> {
         let session = self.session().await.context("cannot sign for AWS")?;
-        let scope = (session.region.as_str(), self.options.service.as_str());
-        sign(request, body, &session.keys, scope, Timestamp::now())
+        let signer = signer_for(&self.options.service, &session.region);
+        // The box keeps the futures of all other requests small.
+        Box::pin(sign(request, body, &session.keys, &signer)).await
     }
 
     /// Returns the region that requests are signed for.
@@ -94,7 +92,7 @@ impl Signer {
     async fn session(&self) -> anyhow::Result<Arc<Session>> {
         let mut state = self.state.lock().await;
         if let Some((found, session)) = &state.session
-            && session.kept.is_none_or(|kept| found.elapsed() < kept)
+            && found.elapsed() < session.kept
         {
             return Ok(session.clone());
         }
@@ -106,7 +104,7 @@ impl Signer {
                 None => bail!("{error}"),
             }
         }
-        let search = find(&self.options, &self.variables, &self.servers);
+        let search = Box::pin(find(&self.options, &self.access));
         let (found, next_try) = with_next_try(tokio::time::timeout(TIMEOUT, search)).await;
         match found.unwrap_or_else(|_| Err(anyhow!("no keys within {TIMEOUT:?}"))) {
             Ok(session) => {

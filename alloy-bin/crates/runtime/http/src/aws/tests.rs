@@ -1,9 +1,9 @@
 //! Signatures of AWS's published test suite, and others as botocore makes them.
 
 use http::{Method, Request, header};
+use reqsign_aws_v4::Credential;
 
-use super::signature::{Keys, sign};
-use alloy_config::Secret;
+use super::signature::{sign, signer_for};
 
 /// Compares the names of the signed headers and the signature.
 fn check(
@@ -13,23 +13,25 @@ fn check(
     scope: (&str, &str),
     expected: &str,
 ) {
-    let keys = Keys {
-        id: "AKIDEXAMPLE".to_owned(),
-        secret: Secret::new("wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY"),
-        token: token.map(Secret::new),
+    let keys = Credential {
+        access_key_id: "AKIDEXAMPLE".to_owned(),
+        secret_access_key: "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY".to_owned(),
+        session_token: token.map(str::to_owned),
+        expires_in: None,
     };
     let mut request = request
         .header("user-agent", "changed on the way")
         .body(())
         .unwrap();
-    sign(
-        &mut request,
-        body.as_bytes(),
-        &keys,
-        scope,
-        "2015-08-30T12:36:00Z".parse().unwrap(),
-    )
-    .unwrap();
+    let signer = signer_for(scope.1, scope.0).with_time("2015-08-30T12:36:00Z".parse().unwrap());
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .build()
+        .unwrap();
+    let signed = sign(&mut request, body.as_bytes(), &keys, &signer);
+    runtime.block_on(signed).unwrap();
+    assert!(!request.headers().contains_key(header::HOST));
+    let sent_token = request.headers().get("x-amz-security-token");
+    assert_eq!(sent_token.map(|it| it.is_sensitive()), token.map(|_| true));
     let value = &request.headers()[header::AUTHORIZATION];
     assert!(value.is_sensitive());
     let credential = format!(
