@@ -236,8 +236,11 @@ fn options(config_file: Option<&Path>) -> anyhow::Result<HttpClientOptions> {
     let Some(path) = config_file else {
         return Ok(HttpClientOptions::default());
     };
-    let text =
-        std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let bytes = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let text = alloy_config::decode_text(&bytes);
+    let text = text
+        .with_context(|| format!("{} is not UTF-8", path.display()))?
+        .into_owned();
     let mut sources = Sources::default();
     let id = sources.add(path.display().to_string(), text);
     let (file, diagnostics) = parse(&sources, id);

@@ -1,4 +1,4 @@
-//! A text file as an editor has saved it. It is written again with the same encoding and line ends.
+//! A text file as an editor has saved it. It is written again in UTF-8, with the same line ends.
 
 use std::io::Read;
 use std::path::Path;
@@ -10,15 +10,9 @@ use alloy_config::decode_text;
 /// The maximum size of a test file, of a file that it names, and of standard input.
 const BYTES_MAX: u64 = 16 << 20;
 
-const UTF_8_MARK: &[u8] = b"\xef\xbb\xbf";
-const UTF_16_LITTLE_MARK: &[u8] = b"\xff\xfe";
-const UTF_16_BIG_MARK: &[u8] = b"\xfe\xff";
-
-/// The text with `\n` as its line end, and the form in which it was saved.
+/// The text with `\n` as its line end, and the line end with which it was saved.
 pub(super) struct TextFile {
     text: String,
-    /// The byte-order mark, which may be empty.
-    mark: &'static [u8],
     line_end: &'static str,
 }
 
@@ -30,14 +24,11 @@ impl TextFile {
                 "it is neither UTF-8 nor UTF-16 with a byte-order mark; save it as UTF-8",
             )?;
             ensure!(!text.contains('\0'), "it has zero bytes; save it as UTF-8");
-            let marks = [UTF_8_MARK, UTF_16_LITTLE_MARK, UTF_16_BIG_MARK];
-            let mark = marks.into_iter().find(|mark| bytes.starts_with(mark));
             let line_end = ["\r\n", "\n", "\r"]
                 .into_iter()
                 .find(|end| text.contains(end));
             Ok(TextFile {
                 text: text.replace("\r\n", "\n").replace('\r', "\n"),
-                mark: mark.unwrap_or_default(),
                 line_end: line_end.unwrap_or("\n"),
             })
         };
@@ -48,16 +39,10 @@ impl TextFile {
         &self.text
     }
 
-    /// Writes another text in the form of this file. Links and permissions stay.
+    /// Writes another text with the line ends of this file. Links and permissions stay.
     pub(super) fn write(&self, path: &Path, text: &str) -> anyhow::Result<()> {
         let text = text.replace('\n', self.line_end);
-        let mut bytes = self.mark.to_vec();
-        match self.mark {
-            UTF_16_LITTLE_MARK => bytes.extend(text.encode_utf16().flat_map(u16::to_le_bytes)),
-            UTF_16_BIG_MARK => bytes.extend(text.encode_utf16().flat_map(u16::to_be_bytes)),
-            _ => bytes.extend(text.as_bytes()),
-        }
-        std::fs::write(path, bytes).with_context(|| format!("cannot write {}", path.display()))
+        std::fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
     }
 }
 

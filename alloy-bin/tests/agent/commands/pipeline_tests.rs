@@ -323,7 +323,7 @@ fn any_line_and_label_is_read_as_update_has_written_it() {
 }
 
 #[test]
-fn a_test_file_is_read_and_updated_as_an_editor_has_saved_it() {
+fn a_test_file_is_read_as_an_editor_has_saved_it_and_keeps_its_line_ends() {
     let forms: [fn(&str) -> Vec<u8>; 5] = [
         |text| text.replace('\n', "\r\n").into(),
         |text| text.replace('\n', "\r").into(),
@@ -355,7 +355,9 @@ fn a_test_file_is_read_and_updated_as_an_editor_has_saved_it() {
             code == 0 && out.ends_with("3 passed, 0 failed, 1 updated\n"),
             "{out}{err}"
         );
-        assert!(std::fs::read(&path).expect("readable") == save(TESTS));
+        let saved = save(TESTS);
+        let expected = alloy_config::decode_text(&saved).expect("text");
+        assert_eq!(std::fs::read_to_string(&path).expect("UTF-8"), expected);
     }
 }
 

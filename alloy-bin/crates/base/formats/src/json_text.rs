@@ -17,7 +17,7 @@ pub fn lenient_json<T: serde::de::DeserializeOwned>(json: &str) -> serde_json::R
 ///
 /// Go's parsers accept all of that; serde_json refuses the whole text.
 pub fn mended_json(json: &[u8]) -> Option<Vec<u8>> {
-    let text = String::from_utf8_lossy(json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json));
+    let text = encoding_rs::UTF_8.decode_with_bom_removal(json).0;
     let text = text.as_bytes();
     let mut mended = Vec::new();
     let (mut copied, mut at) = (0, 0);

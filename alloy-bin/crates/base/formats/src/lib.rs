@@ -22,7 +22,6 @@
 //! | `shared_values.rs` | finds equal values, so that their users share one |
 //! | `spares.rs` | large working memory that threads take turns with |
 //! | `by_hash.rs` | a map whose keys are hashes |
-//! | `hex.rs` | bytes as hexadecimal digits |
 //! | `go_json.rs` | JSON as Go writes it |
 //! | `logfmt.rs` | the rules for lines of `name=value` |
 //! | `json_text.rs` | JSON from other programs, repaired for strict parsers |
@@ -53,7 +52,6 @@ mod elements;
 mod exposition;
 mod exposition_protobuf;
 mod go_json;
-mod hex;
 mod json_text;
 mod label_float;
 mod line_list;
@@ -89,7 +87,6 @@ pub use exposition_protobuf::{
     Histograms, ProtobufError, ProtobufParser, parse_protobuf, parse_protobuf_into,
 };
 pub use go_json::{go_json, go_number};
-pub use hex::{hex, unhex};
 pub use json_text::{lenient_json, mended_json};
 pub use label_float::write_float as write_label_float;
 pub use line_list::{LineList, join_streams};

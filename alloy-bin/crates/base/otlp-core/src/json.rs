@@ -18,7 +18,6 @@ use super::{OtlpError, check_otlp};
 use alloy_formats::mended_json;
 use alloy_formats::protobuf::{put_varint, tag};
 use alloy_formats::telemetry::{OtlpBatch, Signal};
-use alloy_formats::unhex;
 
 /// Protobuf's JSON format accepts both base64 alphabets, with and without padding.
 const PADDING: GeneralPurposeConfig =
@@ -266,7 +265,7 @@ impl<'de> Visitor<'de> for ValueSeed<'_> {
     fn visit_str<E: Error>(self, text: &str) -> Result<(), E> {
         match self.field.kind {
             Kind::Text => self.put_bytes(text.as_bytes()),
-            Kind::Id => match unhex(text) {
+            Kind::Id => match hex::decode(text).ok() {
                 Some(id) => self.put_bytes(&id),
                 None => Err(self.mismatch("what is not hexadecimal")),
             },

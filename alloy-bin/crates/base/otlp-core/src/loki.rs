@@ -14,7 +14,6 @@ use bytes::Bytes;
 use super::prometheus::label_name;
 use super::schema::SEVERITIES;
 use super::value::{Value, all, append, attributes, fields, last, text, write_json_object};
-use alloy_formats::hex;
 use alloy_formats::logfmt;
 use alloy_formats::proto::otlp::{
     export_request, key_value_list, log_record, resource, resource_items, scope, scope_items,
@@ -399,7 +398,7 @@ fn id_text(id: &[u8]) -> String {
     if id.iter().all(|byte| *byte == 0) {
         String::new()
     } else {
-        hex(id)
+        hex::encode(id)
     }
 }
 

@@ -45,9 +45,7 @@ fn print(message: &'static Message, bytes: &[u8], depth: usize, enough: usize, o
             }
             (Kind::Id | Kind::Bytes, Field::Bytes(bytes)) => {
                 out.push(' ');
-                for byte in bytes {
-                    let _ = write!(out, "{byte:02x}");
-                }
+                out.push_str(&hex::encode(bytes));
             }
             (Kind::Double, Field::Bytes(packed)) => {
                 for number in packed.as_chunks::<8>().0 {

@@ -5,7 +5,6 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value as Json};
 
 use super::schema::{self, Kind, Message};
-use alloy_formats::hex;
 use alloy_formats::telemetry::OtlpBatch;
 use alloy_formats::wire::{Field, Fields, packed_varints, unzigzag};
 
@@ -55,7 +54,7 @@ fn values(kind: Kind, value: Field<'_>) -> Vec<Json> {
         (Kind::Message(inner), Field::Bytes(inside)) => vec![object(inner, inside)],
         (Kind::Text, Field::Bytes(text)) => vec![String::from_utf8_lossy(text).into()],
         (Kind::Bytes, Field::Bytes(bytes)) => vec![STANDARD.encode(bytes).into()],
-        (Kind::Id, Field::Bytes(id)) => vec![hex(id).into()],
+        (Kind::Id, Field::Bytes(id)) => vec![hex::encode(id).into()],
         (Kind::Double | Kind::Fixed64 | Kind::Sfixed64, Field::Bytes(packed)) => packed
             .as_chunks::<8>()
             .0

@@ -6,7 +6,7 @@ use alloy_formats::proto::otlp::metric;
 use alloy_formats::proto::otlp::number_point::{AS_DOUBLE, AS_INT};
 use alloy_formats::protobuf::tag;
 use alloy_formats::wire::unzigzag;
-use alloy_formats::{hex, put_varint, unhex, zigzag};
+use alloy_formats::{put_varint, zigzag};
 
 use crate::context::{Point, Scene};
 use crate::fields::{
@@ -135,7 +135,7 @@ impl Access {
                 _ => Value::Id(vec![0; length].into()),
             },
             Kind::HexId(length) => match read(read_bytes, Value::Nil) {
-                Value::Bytes(id) if id.len() == length => Value::text(hex(&id)),
+                Value::Bytes(id) if id.len() == length => Value::text(hex::encode(&id)),
                 _ => Value::text("0".repeat(length * 2)),
             },
             Kind::NameOfSpan | Kind::OldNameOfSpan => {
@@ -416,7 +416,7 @@ impl Access {
             }
             (Kind::Id(length), Value::Id(id)) if id.len() == length => id_field(number, &id),
             (Kind::HexId(length), Value::Text(digits)) => {
-                let id = unhex(&digits).filter(|id| id.len() == length);
+                let id = hex::decode(&*digits).ok().filter(|id| id.len() == length);
                 id_field(
                     number,
                     &id.ok_or_else(|| {

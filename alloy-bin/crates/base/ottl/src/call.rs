@@ -12,7 +12,6 @@ use crate::problem::Fault;
 use crate::program::{Expression, Keys, Path};
 use crate::time::Time;
 use crate::value::Value;
-use alloy_formats::hex;
 
 /// The code of a function.
 pub(crate) type Run = for<'s, 'b> fn(&'b Call, &mut Scene<'s, 'b>) -> Result<Value<'b>, Fault>;
@@ -319,7 +318,7 @@ impl<'b> Value<'b> {
         Ok(Some(match self {
             Value::Nil => return Ok(None),
             Value::Text(text) => Cow::Borrowed(&**text),
-            Value::Bytes(bytes) => hex(bytes).into(),
+            Value::Bytes(bytes) => hex::encode(bytes).into(),
             other => other.to_json()?.into(),
         }))
     }

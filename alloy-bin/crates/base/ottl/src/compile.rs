@@ -438,25 +438,11 @@ fn unknown_function(name: &str) -> String {
         );
     }
     let same = functions::all().find(|function| is_same_name(function.name, name));
-    let near =
-        same.or_else(|| functions::all().find(|function| distance(function.name, name) <= 2));
+    let near = same.or_else(|| {
+        functions::all().find(|function| strsim::levenshtein(function.name, name) <= 2)
+    });
     match near {
         Some(near) => format!("unknown function {name}; did you mean {}?", near.name),
         None => format!("unknown function {name}"),
     }
-}
-
-/// Returns the number of characters that differ between two names.
-fn distance(one: &str, other: &str) -> usize {
-    let other: Vec<char> = other.chars().collect();
-    let mut row: Vec<usize> = (0..=other.len()).collect();
-    for (index, c) in one.chars().enumerate() {
-        let mut diagonal = std::mem::replace(&mut row[0], index + 1);
-        for (at, wanted) in other.iter().enumerate() {
-            let replaced = diagonal + usize::from(c != *wanted);
-            diagonal = row[at + 1];
-            row[at + 1] = replaced.min(row[at] + 1).min(diagonal + 1);
-        }
-    }
-    row[other.len()]
 }

@@ -98,7 +98,8 @@ fn number(rest: &str, at: usize) -> Result<(usize, Kind), Problem> {
         |from: usize, is: fn(&char) -> bool| from + rest[from..].chars().take_while(is).count();
     if rest.starts_with("0x") && run(2, char::is_ascii_hexdigit) > 2 {
         let end = run(2, char::is_ascii_hexdigit);
-        let bytes = alloy_formats::unhex(&rest[2..end])
+        let bytes = hex::decode(&rest[2..end])
+            .ok()
             .ok_or_else(|| Problem::new(at, "bytes need an even number of hexadecimal digits"))?;
         return Ok((end, Kind::Bytes(bytes)));
     }

@@ -20,7 +20,6 @@ use alloy_component::{
     Unfinished, export,
 };
 use alloy_config::{Body, Decode, Value, ignore_with_warning};
-use alloy_formats::hex;
 use alloy_formats::telemetry::{
     Collect, LogBatch, LogEntry, LogStream, Page, metrics, write_metrics,
 };
@@ -176,7 +175,7 @@ impl Settings {
     fn replacement(&self, rule: &str, secret: &str) -> String {
         let first = |count: usize| secret.chars().take(count).collect::<String>();
         if !self.redact_with.is_empty() {
-            let hash = || hex(&Sha1::digest(secret));
+            let hash = || hex::encode(Sha1::digest(secret));
             let text = self.redact_with.replace("$SECRET_NAME", rule);
             let text = if text.contains("$SECRET_HASH") {
                 text.replace("$SECRET_HASH", &hash())
@@ -403,7 +402,7 @@ mod tests {
             json!({"redact_with": "$SECRET_HASH"}),
             "AKIAABCDEFGH23456789",
         );
-        assert_eq!(hash, hex(&Sha1::digest("AKIAABCDEFGH23456789")));
+        assert_eq!(hash, hex::encode(Sha1::digest("AKIAABCDEFGH23456789")));
     }
 
     #[test]

@@ -6,7 +6,6 @@ use crate::attribute_value::AttributeValue;
 use crate::matching::Selection;
 use crate::processing::Process;
 use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
-use alloy_formats::hex;
 use alloy_formats::telemetry::{OtlpBatch, RequestHeaders, Signal};
 use alloy_go_compat::number::parse_float;
 use alloy_go_compat::regex::go_regex;
@@ -325,7 +324,7 @@ fn hash(value: &AnyValue<'_>) -> String {
         Scalar::Double(value) => Sha256::digest(value.to_le_bytes()),
         Scalar::Other => return String::new(),
     };
-    hex(&digest)
+    hex::encode(digest)
 }
 
 /// Sets an attribute for each group of the expression. Only texts are searched.

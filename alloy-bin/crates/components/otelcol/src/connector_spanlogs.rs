@@ -11,7 +11,6 @@ use alloy_component::{
     Component, ConsumeError, Consumer, Context, ExportType, OtelConsumer, export,
 };
 use alloy_config::{Body, Decode, Value};
-use alloy_formats::hex;
 use alloy_formats::telemetry::{OtlpBatch, Signal};
 use alloy_otlp_core::{
     AnyValue, Attributes, NewRecord, OtlpItem, for_each_otlp_item, new_otlp_logs,
@@ -197,7 +196,7 @@ impl Plan {
         set(
             &mut values,
             &self.names.trace_id,
-            AnyValue::text(&hex(span.trace_id())),
+            AnyValue::text(&hex::encode(span.trace_id())),
         );
         values
     }

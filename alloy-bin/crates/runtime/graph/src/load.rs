@@ -41,6 +41,9 @@ pub(super) fn read(path: &Path) -> anyhow::Result<Texts> {
 }
 
 /// Reads a file in UTF-8, or in UTF-16 with a byte-order mark.
+///
+/// IMPORTANT: the mark of UTF-8 stays in the text, and the lexer skips it. The hash of the text is the version that members
+/// compare, and that `sha256sum` prints.
 fn read_text(file: &Path) -> std::io::Result<String> {
     std::fs::read_to_string(file).or_else(|error| {
         let bytes = std::fs::read(file)?;
@@ -109,9 +112,5 @@ pub(super) fn hash<'a>(texts: impl IntoIterator<Item = &'a (String, Arc<str>)>) 
     for (_, text) in texts {
         sha256.update(text.as_bytes());
     }
-    sha256
-        .finalize()
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
+    hex::encode(sha256.finalize())
 }

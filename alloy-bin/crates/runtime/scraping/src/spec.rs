@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::Uri;
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 use super::target_labels::TargetLabels;
 use alloy_component::Target;
@@ -232,16 +233,18 @@ fn check_address(address: &str, credentials: Credentials) -> Result<(), String> 
 /// Escapes the characters that are not allowed in the path or the query of a URL. Existing escapes
 /// are kept.
 fn escape_url_part(text: &str) -> String {
+    #[rustfmt::skip]
+    const FORBIDDEN: &AsciiSet = &CONTROLS
+        .add(b' ').add(b'!').add(b'"').add(b'#').add(b'\'').add(b'(').add(b')').add(b'*').add(b'<').add(b'>').add(b'?')
+        .add(b'\\').add(b'^').add(b'`').add(b'{').add(b'|').add(b'}');
     let mut escaped = String::with_capacity(text.len());
-    for (at, byte) in text.bytes().enumerate() {
-        let digits = text.as_bytes().get(at + 1..at + 3);
-        let is_escape =
-            byte == b'%' && digits.is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit));
-        if byte.is_ascii_alphanumeric() || b"-_.~$&+,/:;=@[]".contains(&byte) || is_escape {
-            escaped.push(byte.into());
-        } else {
-            escaped.push_str(&format!("%{byte:02X}"));
+    for (index, part) in text.split('%').enumerate() {
+        let digits = part.as_bytes().get(..2);
+        if index > 0 {
+            let is_escape = digits.is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit));
+            escaped.push_str(if is_escape { "%" } else { "%25" });
         }
+        escaped.extend(utf8_percent_encode(part, FORBIDDEN));
     }
     escaped
 }
@@ -249,6 +252,22 @@ fn escape_url_part(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The URL is a part of a target's key, which decides its owner.
+    #[test]
+    fn each_character_of_a_url_is_escaped_as_in_the_last_release() {
+        for byte in 0..128_u8 {
+            let text = char::from(byte).to_string();
+            let is_kept = byte.is_ascii_alphanumeric() || b"-_.~$&+,/:;=@[]".contains(&byte);
+            let expected = if is_kept {
+                text.clone()
+            } else {
+                format!("%{byte:02X}")
+            };
+            assert_eq!(escape_url_part(&text), expected);
+        }
+        assert_eq!(escape_url_part("%2f%%41%4ä%"), "%2f%25%41%254%C3%A4%25");
+    }
 
     /// The URL or the error text, and the label `instance`.
     fn spec(pairs: &[(&str, &str)]) -> Result<(String, String), String> {

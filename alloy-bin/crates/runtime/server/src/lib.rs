@@ -24,7 +24,7 @@
 //! | `series.rs` | the largest metrics and labels of some targets |
 //! | `process.rs` | `process_*`: metrics of the agent's process |
 //! | `events.rs` | `/api/v0/events`: tells clients when there is something new |
-//! | `support.rs`, `zip.rs` | `/-/support`: an archive with the data that maintainers need first |
+//! | `support.rs` | `/-/support`: an archive with the data that maintainers need first |
 //! | `tail.rs` | `/api/v0/web/debug/ID`: live data that a component receives |
 //! | `rates.rs` | `/api/v0/web/graph`: the rates at which data passes the components |
 //! | `ui/` | the web user interface |
@@ -68,7 +68,6 @@ mod tls;
 mod tls_faults;
 #[cfg(feature = "ui")]
 mod ui;
-mod zip;
 
 pub use body::{BodyError, RequestLimits, read_body, request_reservation, unpack_body};
 pub use components::{Component, Components, Details};

@@ -16,7 +16,6 @@ use tower_service::Service;
 
 use super::components::Component;
 use super::routes::State;
-use super::zip::Zip;
 use alloy_config::{ShownUrl, with_shown_urls};
 
 /// The folder inside the archive.
@@ -92,7 +91,13 @@ pub(super) fn with_support(routes: Router, state: &Arc<State>) -> Router {
             )
                 .into_response();
         };
-        let archive = bundle(api, &state, &support, Duration::from_secs(seconds)).await;
+        let archive = match bundle(api, &state, &support, Duration::from_secs(seconds)).await {
+            Ok(archive) => archive,
+            Err(error) => {
+                let why = format!("cannot pack the bundle: {error}\n");
+                return (StatusCode::INTERNAL_SERVER_ERROR, why).into_response();
+            }
+        };
         let headers = [
             (header::CONTENT_TYPE, "application/zip"),
             (
@@ -106,7 +111,12 @@ pub(super) fn with_support(routes: Router, state: &Arc<State>) -> Router {
     routes.route("/-/support", axum::routing::get(answer))
 }
 
-async fn bundle(api: Router, state: &State, support: &Support, duration: Duration) -> Vec<u8> {
+async fn bundle(
+    api: Router,
+    state: &State,
+    support: &Support,
+    duration: Duration,
+) -> anyhow::Result<Vec<u8>> {
     let mut files = vec![(
         "alloy-metrics-sample-start.txt".to_owned(),
         state.page().into_bytes(),
@@ -134,14 +144,19 @@ async fn bundle(api: Router, state: &State, support: &Support, duration: Duratio
     );
     add("alloy-logs.txt", (support.recent_log)());
     // Compressing takes some time, so it runs in a blocking thread.
-    let pack = move || {
-        let mut zip = Zip::default();
-        for (name, content) in &files {
-            zip.add(&format!("{FOLDER}/{name}"), content);
-        }
-        zip.finish()
-    };
-    tokio::task::spawn_blocking(pack).await.unwrap_or_default()
+    Ok(tokio::task::spawn_blocking(move || pack(files)).await??)
+}
+
+/// Returns a ZIP archive of the files. It has each name once, as the format requires.
+fn pack(files: Vec<(String, Vec<u8>)>) -> zip::result::ZipResult<Vec<u8>> {
+    let mut archive = zip::ZipWriter::new(std::io::Cursor::new(Vec::new()));
+    let options = zip::write::SimpleFileOptions::default()
+        .compression_method(zip::CompressionMethod::Deflated);
+    for (name, content) in std::collections::BTreeMap::from_iter(files) {
+        archive.start_file(format!("{FOLDER}/{name}"), options)?;
+        std::io::Write::write_all(&mut archive, &content)?;
+    }
+    Ok(archive.finish()?.into_inner())
 }
 
 /// Returns the body of a response with any status.

@@ -157,8 +157,8 @@ pub fn raise_format(inside: &Path) -> anyhow::Result<()> {
 fn check_format(path: &Path) -> anyhow::Result<()> {
     let file = path.join(FORMAT);
     let number = |bytes: Vec<u8>| {
-        let text = String::from_utf8_lossy(&bytes);
-        let line = text.trim_start_matches('\u{feff}').lines().next()?;
+        let text = encoding_rs::UTF_8.decode(&bytes).0;
+        let line = text.lines().next()?;
         line.trim().parse::<u32>().ok()
     };
     match load(&file, "the formats of the WALs are checked instead", number) {

@@ -113,9 +113,8 @@ pub fn legacy_entries(path: &Path) -> io::Result<BTreeMap<String, String>> {
 /// Returns the path, the labels and the value of each entry.
 fn entries(path: &Path) -> io::Result<Vec<(String, String, String)>> {
     let bytes = std::fs::read(path)?;
-    let text = std::str::from_utf8(&bytes)
-        .map_err(|error| io::Error::other(format!("it is not UTF-8: {error}")))?;
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+    let text = alloy_config::decode_text(&bytes);
+    let text = &*text.ok_or_else(|| io::Error::other("it is not UTF-8"))?;
     let is_empty = text
         .lines()
         .map(str::trim)

@@ -1,5 +1,6 @@
 //! The policies of tail sampling. They look at all spans of a trace.
 
+use std::hash::Hasher as _;
 use std::ops::RangeInclusive;
 use std::time::Instant;
 
@@ -165,10 +166,10 @@ pub fn trace_id_threshold(percentage: f64) -> u64 {
 
 /// Returns the hash that the OpenTelemetry Collector uses: FNV-1a with 64 bits.
 fn hash(salt: &str, id: TraceId) -> u64 {
-    let bytes = salt.bytes().chain(id.0);
-    bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
-        (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
-    })
+    let mut hash = fnv::FnvHasher::default();
+    hash.write(salt.as_bytes());
+    hash.write(&id.0);
+    hash.finish()
 }
 
 #[cfg(test)]

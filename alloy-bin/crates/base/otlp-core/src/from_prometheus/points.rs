@@ -8,7 +8,6 @@ use alloy_formats::telemetry::{
     CUSTOM_BUCKETS_SCHEMA, Exemplar, HistogramCounts, LabelsRef, NativeHistogram, STALE_NAN,
     Sample, Span,
 };
-use alloy_formats::unhex;
 
 /// The data of a point, as far as its samples have been read. They have the same time.
 pub(super) struct Point<'b> {
@@ -195,7 +194,7 @@ fn example(exemplar: &Exemplar, time_ms: i64) -> NewExemplar<'_> {
 
 /// Returns an ID of this many bytes. A shorter one gets zeros in front.
 fn id_of(text: &str, length: usize) -> Option<Vec<u8>> {
-    let digits = unhex(text.get(..text.len().min(2 * length))?)?;
+    let digits = hex::decode(text.get(..text.len().min(2 * length))?).ok()?;
     Some([vec![0; length - digits.len()], digits].concat())
 }
 

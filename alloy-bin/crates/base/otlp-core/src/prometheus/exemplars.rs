@@ -3,7 +3,6 @@
 use super::milliseconds;
 use super::series::{Base, labels};
 use crate::value::{all, attributes, fields, last};
-use alloy_formats::hex;
 use alloy_formats::proto::otlp::exemplar;
 use alloy_formats::telemetry::{Exemplar, Labels};
 use alloy_formats::wire::Field;
@@ -29,7 +28,7 @@ pub(super) fn exemplars(point: &[u8], wanted: u64) -> Vec<Exemplar> {
             ("trace_id", exemplar::TRACE_ID),
             ("span_id", exemplar::SPAN_ID),
         ]
-        .map(|(name, number)| (name, hex(last(message, number))));
+        .map(|(name, number)| (name, hex::encode(last(message, number))));
         let ids: Vec<_> = ids
             .into_iter()
             .filter(|(_, id)| id.bytes().any(|digit| digit != b'0'))

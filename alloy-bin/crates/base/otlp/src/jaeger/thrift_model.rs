@@ -17,14 +17,14 @@ pub(super) fn read_batch(message: &[u8], values_max: usize) -> Result<Batch> {
 /// Reads the argument of a call of `emitBatch`.
 pub(super) fn read_call(packet: &[u8], protocol: ThriftProtocol) -> Result<Batch> {
     let mut reader = Reader::new(protocol, packet, VALUES_MAX);
-    if reader.call()? != b"emitBatch" {
+    if reader.call()? != "emitBatch" {
         return Err(JaegerError::Thrift("the method is not emitBatch"));
     }
     let arguments = reader.fields()?;
     batch(field(&arguments, 1).ok_or(JaegerError::Thrift("there is no batch"))?)
 }
 
-fn field<'v, 'b>(of: &'v Value<'b>, number: i16) -> Option<&'v Value<'b>> {
+fn field(of: &Value, number: i16) -> Option<&Value> {
     let Value::Struct(fields) = of else {
         return None;
     };
@@ -34,14 +34,14 @@ fn field<'v, 'b>(of: &'v Value<'b>, number: i16) -> Option<&'v Value<'b>> {
         .map(|(_, value)| value)
 }
 
-fn list<'v, 'b>(of: &'v Value<'b>, number: i16) -> &'v [Value<'b>] {
+fn list(of: &Value, number: i16) -> &[Value] {
     match field(of, number) {
         Some(Value::List(members)) => members,
         _ => &[],
     }
 }
 
-fn int(of: &Value<'_>, number: i16) -> i64 {
+fn int(of: &Value, number: i16) -> i64 {
     if let Some(Value::Int(value)) = field(of, number) {
         *value
     } else {
@@ -49,14 +49,14 @@ fn int(of: &Value<'_>, number: i16) -> i64 {
     }
 }
 
-fn text(of: &Value<'_>, number: i16) -> String {
+fn text(of: &Value, number: i16) -> String {
     match field(of, number) {
         Some(Value::Bytes(bytes)) => String::from_utf8_lossy(bytes).into_owned(),
         _ => String::new(),
     }
 }
 
-fn batch(value: &Value<'_>) -> Result<Batch> {
+fn batch(value: &Value) -> Result<Batch> {
     if field(value, 2).is_none() {
         return Err(JaegerError::Thrift("there are no spans"));
     }
@@ -85,8 +85,8 @@ fn time_ns(time_us: i64) -> u64 {
         .saturating_mul(1000)
 }
 
-fn span(value: &Value<'_>) -> Span {
-    let reference = |value: &Value<'_>| Reference {
+fn span(value: &Value) -> Span {
+    let reference = |value: &Value| Reference {
         follows: int(value, 1) == 1,
         trace: trace(int(value, 2), int(value, 3)),
         span: int(value, 4) as u64,
@@ -109,11 +109,11 @@ fn span(value: &Value<'_>) -> Span {
     }
 }
 
-fn tags(of: &Value<'_>, number: i16) -> Vec<Tag> {
+fn tags(of: &Value, number: i16) -> Vec<Tag> {
     list(of, number).iter().map(tag).collect()
 }
 
-fn tag(value: &Value<'_>) -> Tag {
+fn tag(value: &Value) -> Tag {
     let of_kind = match int(value, 2) {
         1 => TagValue::Double(if let Some(Value::Double(value)) = field(value, 4) {
             *value
@@ -123,7 +123,7 @@ fn tag(value: &Value<'_>) -> Tag {
         2 => TagValue::Bool(field(value, 5) == Some(&Value::Bool(true))),
         3 => TagValue::Int(int(value, 6)),
         4 => TagValue::Bytes(match field(value, 7) {
-            Some(Value::Bytes(bytes)) => bytes.to_vec(),
+            Some(Value::Bytes(bytes)) => bytes.clone(),
             _ => Vec::new(),
         }),
         _ => TagValue::Text(text(value, 3)),

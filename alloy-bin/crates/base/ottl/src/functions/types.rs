@@ -7,7 +7,6 @@ use crate::fields::read_bytes;
 use crate::problem::Fault;
 use crate::value::Value;
 use alloy_formats::proto::otlp::span;
-use alloy_formats::unhex;
 use alloy_go_compat::number::parse_float;
 
 type Result<'b> = std::result::Result<Value<'b>, Fault>;
@@ -138,7 +137,7 @@ fn id<'b>(value: &Value<'b>, length: usize) -> Result<'b> {
     let id = match value {
         Value::Bytes(bytes) => Some(bytes.to_vec()),
         Value::Text(digits) if digits.len() == length => Some(digits.as_bytes().to_vec()),
-        Value::Text(digits) => unhex(digits),
+        Value::Text(digits) => hex::decode(&**digits).ok(),
         other => return Err(expected("bytes or a string", other)),
     };
     let id = id.filter(|id| id.len() == length);

@@ -100,6 +100,32 @@ fn functions_have_the_results_of_the_collector() {
         "82a3537ff0dbce7eec35d69edc3a189ee6f17d82f353a553f9aa96cb0be3ce89",
     );
     check(r#"FNV("name")"#, "-4270347329889690746");
+    check(r#"Murmur3Hash("")"#, "00000000");
+    check(r#"Murmur3Hash128("")"#, "00000000000000000000000000000000");
+    check(r#"Murmur3Hash("name")"#, "f043afdb");
+    check(
+        r#"Murmur3Hash128("name")"#,
+        "ebda08fcdf95ce673ac70be02c22e003",
+    );
+    check(r#"Murmur3Hash("a longer name")"#, "f8afd893");
+    check(
+        r#"Murmur3Hash128("a longer name")"#,
+        "1601b9b718edbdac6971ef300d228e8e",
+    );
+    check(
+        r#"Murmur3Hash("a much longer name that has more than one block")"#,
+        "c0cad1c3",
+    );
+    check(
+        r#"Murmur3Hash128("a much longer name that has more than one block")"#,
+        "5c1119bd7efad3b1638a116cee9a786e",
+    );
+    for (function, version) in [("UUID", 4), ("UUIDv7", 7)] {
+        let form = format!(
+            "^[0-9a-f]{{8}}-[0-9a-f]{{4}}-{version}[0-9a-f]{{3}}-[89ab][0-9a-f]{{3}}-[0-9a-f]{{12}}$"
+        );
+        check(&format!("IsMatch({function}(), {form:?})"), "true");
+    }
     check(r#"ParseJSON("{\"a\":[1,\"<\"]}")"#, r#"{"a":[1,"\u003c"]}"#);
     check(r#"ParseKeyValue("a=1 b='2 3'")"#, r#"{"a":"1","b":"2 3"}"#);
     check(r#"ExtractPatterns("user 42", "(?P<id>\\d+)")["id"]"#, "42");

@@ -4,6 +4,8 @@ use std::cmp::Ordering;
 
 use alloy_go_compat::sprintf::sprintf;
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
 use super::{Function, MANY, Outcome, Work, integer, plain, text};
 use crate::Value;
 use crate::run::TEXT_MAX;
@@ -62,7 +64,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
         Ok(Value::Text(print(all).chars().map(javascript).collect()))
     }),
     plain("urlquery", 0, MANY, |all| {
-        Ok(Value::Text(print(all).bytes().map(in_query).collect()))
+        Ok(Value::Text(in_query(&print(all))))
     }),
 ];
 
@@ -162,12 +164,15 @@ fn javascript(c: char) -> String {
     }
 }
 
-fn in_query(byte: u8) -> String {
-    match byte {
-        b' ' => "+".to_owned(),
-        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => {
-            char::from(byte).to_string()
-        }
-        other => format!("%{other:02X}"),
-    }
+/// Escapes a text as Go's `url.QueryEscape` does.
+fn in_query(text: &str) -> String {
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
+        .remove(b'-')
+        .remove(b'_')
+        .remove(b'.')
+        .remove(b'~')
+        .remove(b' ');
+    utf8_percent_encode(text, RESERVED)
+        .to_string()
+        .replace(' ', "+")
 }

@@ -13,20 +13,20 @@ use crate::Value;
 pub(super) static FUNCTIONS: &[Function] = &[
     // Alloy hashes the first argument before the second. Its documentation writes the salt last.
     plain("Hash", 2, 2, |all| {
-        Ok(hex(&Sha3_256::digest(
+        Ok(digits(&Sha3_256::digest(
             [text(all, 0)?, text(all, 1)?].concat(),
         )))
     }),
     plain("Sha2Hash", 2, 2, |all| {
-        Ok(hex(&Sha256::digest(
+        Ok(digits(&Sha256::digest(
             [text(all, 0)?, text(all, 1)?].concat(),
         )))
     }),
     plain("sha256sum", 1, 1, |all| {
-        Ok(hex(&Sha256::digest(text(all, 0)?)))
+        Ok(digits(&Sha256::digest(text(all, 0)?)))
     }),
     plain("sha512sum", 1, 1, |all| {
-        Ok(hex(&Sha512::digest(text(all, 0)?)))
+        Ok(digits(&Sha512::digest(text(all, 0)?)))
     }),
     plain("b64enc", 1, 1, |all| {
         Ok(Value::Text(STANDARD.encode(text(all, 0)?)))
@@ -57,8 +57,8 @@ pub(super) static FUNCTIONS: &[Function] = &[
     plain("mustToRawJson", 1, 1, to_raw_json),
 ];
 
-fn hex(bytes: &[u8]) -> Value {
-    Value::Text(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
+fn digits(bytes: &[u8]) -> Value {
+    Value::Text(hex::encode(bytes))
 }
 
 fn to_json(all: &[Value]) -> Outcome {

@@ -7,7 +7,6 @@ use serde_json::Value as Json;
 
 use super::entry::{Entry, Field, text_of};
 use alloy_config::{Body, Decode, Value};
-use alloy_formats::unhex;
 use alloy_go_compat::time::TimeFormat as GoFormat;
 use alloy_ottl::TimeFormat;
 
@@ -323,7 +322,7 @@ impl Trace {
             Some(value) => {
                 let bytes = value
                     .as_str()
-                    .and_then(unhex)
+                    .and_then(|digits| hex::decode(digits).ok())
                     .filter(|bytes| bytes.len() == length);
                 bytes.ok_or_else(|| {
                     format!("{field} is {value}, and not {length} bytes in hexadecimal digits")

@@ -1,11 +1,13 @@
 //! The address of a target: one of the preferred version of IP if there is one.
 
+use std::hash::Hasher as _;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Instant;
 
 use alloy_config::ShownUrl;
 use alloy_http::addresses;
 use anyhow::{Context, bail};
+use hash32::Hasher as _;
 
 use super::metrics::{Gauge, ProbeMetrics};
 use super::modules::IpChoice;
@@ -51,12 +53,12 @@ pub(super) async fn choose(
 
 /// FNV-1a with 32 bits over the bytes of the address.
 fn hash(ip: IpAddr) -> f64 {
-    let step = |hash: u32, byte: &u8| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193);
-    let hash = match ip {
-        IpAddr::V4(ip) => ip.octets().iter().fold(0x811c_9dc5, step),
-        IpAddr::V6(ip) => ip.octets().iter().fold(0x811c_9dc5, step),
-    };
-    f64::from(hash)
+    let mut hash = hash32::FnvHasher::default();
+    match ip {
+        IpAddr::V4(ip) => hash.write(&ip.octets()),
+        IpAddr::V6(ip) => hash.write(&ip.octets()),
+    }
+    hash.finish32().into()
 }
 
 #[cfg(test)]
@@ -83,9 +85,11 @@ mod tests {
         let (ip, page) = choose("127.0.0.1", false, true).await.unwrap();
         assert_eq!(ip, "127.0.0.1");
         assert!(page.contains("\nprobe_ip_protocol 4\n"), "{page}");
+        assert_eq!(hash(ip.parse().unwrap()), 3_668_918_509.0);
         let (ip, page) = choose("::1", true, true).await.unwrap();
         assert_eq!(ip, "::1");
         assert!(page.contains("\nprobe_ip_protocol 6\n"), "{page}");
+        assert_eq!(hash(ip.parse().unwrap()), 1_751_717_746.0);
         let error = choose("127.0.0.1", false, false).await.unwrap_err();
         assert!(error.contains("has no IPv6 address"), "{error}");
     }

@@ -84,10 +84,7 @@ pub(super) fn show(
     let last =
         chain_expiry(leaf, &parsed[1..], &roots, CHAIN_MAX).map_or(NEVER, |expiry| expiry as f64);
     metrics.set(CHAIN_EXPIRY, last);
-    let fingerprint: String = Sha256::digest(first)
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect();
+    let fingerprint = hex::encode(Sha256::digest(first));
     let names = leaf.subject_alternative_name().ok().flatten();
     let names = names
         .iter()
@@ -177,8 +174,7 @@ fn name(name: &X509Name<'_>) -> String {
             Ok(text) => text_der(text),
             Err(_) => attribute.attr_value().to_der_vec().unwrap_or_default(),
         };
-        let hex: String = der.iter().map(|byte| format!("{byte:02x}")).collect();
-        parts.push(format!("{}=#{hex}", attribute.attr_type()));
+        parts.push(format!("{}=#{}", attribute.attr_type(), hex::encode(der)));
     }
     parts.join(",")
 }

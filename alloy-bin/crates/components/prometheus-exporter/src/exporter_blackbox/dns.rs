@@ -378,7 +378,7 @@ fn text(record: &Record) -> String {
         // Both begin with a number of two bytes, and two numbers of one byte.
         RData::Unknown { code, rdata } => match (code, &rdata.anything[..]) {
             (RecordType::DS | RecordType::CDS, [high, low, algorithm, kind, digest @ ..]) => {
-                let digest = alloy_formats::hex(digest).to_ascii_uppercase();
+                let digest = hex::encode_upper(digest);
                 format!(
                     "{} {algorithm} {kind} {digest}",
                     u16::from_be_bytes([*high, *low])

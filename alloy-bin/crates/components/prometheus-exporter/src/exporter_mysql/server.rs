@@ -242,8 +242,7 @@ pub(super) fn is_syntax_error(error: &anyhow::Error) -> bool {
 
 /// Writes a text so that SQL reads the same text, whatever the server's rules for escapes are.
 pub(super) fn quoted(text: &str) -> String {
-    let digits: String = text.bytes().map(|byte| format!("{byte:02x}")).collect();
-    format!("_utf8mb4 x'{digits}'")
+    format!("_utf8mb4 x'{}'", hex::encode(text))
 }
 
 async fn limited<T>(limit: Option<Duration>, work: impl Future<Output = T>) -> anyhow::Result<T> {

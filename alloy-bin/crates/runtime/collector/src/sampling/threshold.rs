@@ -1,5 +1,9 @@
 //! Probabilities as thresholds, and the randomness that is compared with them. Both have 56 bits.
 
+use std::hash::Hasher as _;
+
+use hash32::Hasher as _;
+
 /// The number of different random values.
 const VALUES: u64 = 1 << 56;
 /// The number of hexadecimal digits of a value.
@@ -123,10 +127,9 @@ impl Randomness {
 
 /// The hash FNV-1a with 32 bits (<http://www.isthe.com/chongo/tech/comp/fnv/>).
 fn fnv_1a(parts: &[&[u8]]) -> u32 {
-    let bytes = parts.iter().copied().flatten();
-    bytes.fold(0x811c_9dc5, |hash, byte| {
-        (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193)
-    })
+    let mut hash = hash32::FnvHasher::default();
+    parts.iter().for_each(|part| hash.write(part));
+    hash.finish32()
 }
 
 #[cfg(test)]

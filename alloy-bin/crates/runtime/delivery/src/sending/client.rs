@@ -386,12 +386,8 @@ fn has_html(headers: &http::HeaderMap) -> bool {
 
 /// Returns true if the body is a web page. The content type alone does not tell: web frameworks use HTML for any text.
 fn is_html(body: &[u8]) -> bool {
-    let text = String::from_utf8_lossy(body).to_ascii_lowercase();
-    let is_markup = text
-        .trim_start_matches('\u{feff}')
-        .trim_start()
-        .starts_with('<');
-    is_markup
+    let text = alloy_config::decode_text_lossy(body).to_ascii_lowercase();
+    text.trim_start().starts_with('<')
         && ["<html", "<!doctype html", "<form", "<script"]
             .iter()
             .any(|tag| text.contains(tag))

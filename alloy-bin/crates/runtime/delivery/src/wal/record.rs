@@ -359,7 +359,7 @@ mod tests {
     use super::*;
     use alloy_formats::telemetry::{Labels, SampleBatch, pushed_lane};
     use alloy_formats::{
-        Changes, RemoteWriteEncoder, compress, hex, pack_samples, raw_samples, reference_samples,
+        Changes, RemoteWriteEncoder, compress, pack_samples, raw_samples, reference_samples,
     };
 
     #[test]
@@ -512,11 +512,11 @@ mod tests {
         );
         assert_eq!(base, first.encode(Refers::Floor(1)));
         assert_eq!(
-            hex(&copy),
-            format!("06000900{header}{}{stored}", hex(&later.body))
+            hex::encode(&copy),
+            format!("06000900{header}{}{stored}", hex::encode(&later.body))
         );
         assert_eq!(
-            hex(&difference),
+            hex::encode(&difference),
             format!("05000000{header}0100000000000000030c0300d032400103")
         );
         assert_eq!(

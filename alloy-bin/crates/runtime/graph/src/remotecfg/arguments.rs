@@ -78,11 +78,7 @@ pub(super) fn seed(folder: &Path) -> anyhow::Result<String> {
     if let Ok(Some(id)) = storage::load(&path, effect, decode) {
         return Ok(id);
     }
-    let id = std::fs::read_to_string("/proc/sys/kernel/random/uuid");
-    let id = id
-        .context("cannot make an ID: set the argument id")?
-        .trim()
-        .to_owned();
+    let id = uuid::Uuid::new_v4().to_string();
     let seed = serde_json::json!({ "UID": id, "version": env!("CARGO_PKG_VERSION") }).to_string();
     storage::replace(&path, |file| file.write_all(seed.as_bytes()))
         .with_context(|| format!("cannot write {}", path.display()))?;

@@ -251,14 +251,7 @@ fn key_ring(_id: NonZeroU8, _key: [u8; 32]) -> anyhow::Result<KeyRing> {
 }
 
 fn key_of(digits: &str) -> Option<[u8; 32]> {
-    if digits.len() != 64 || !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-        return None;
-    }
-    let mut key = [0; 32];
-    for (byte, at) in key.iter_mut().zip((0..64).step_by(2)) {
-        *byte = u8::from_str_radix(&digits[at..at + 2], 16).ok()?;
-    }
-    Some(key)
+    hex::FromHex::from_hex(digits).ok()
 }
 
 #[cfg(test)]

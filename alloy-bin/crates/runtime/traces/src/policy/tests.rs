@@ -255,6 +255,11 @@ fn a_share_of_the_ids_is_sampled() {
         ],
         [0, u64::MAX, 0]
     );
+    // Members of all versions must sample the same traces.
+    assert_eq!(
+        hash("salt", TraceId(*b"0123456789abcdef")),
+        14793480036978897265
+    );
     // The first value is that of FNV-1a for an empty text.
     assert_eq!(
         hash("", TraceId([0; 16])),
