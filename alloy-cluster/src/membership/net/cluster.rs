@@ -434,6 +434,18 @@ impl Cluster {
         self.counters.has_unresolved.load(Ordering::Relaxed)
     }
 
+    /// Returns each place in [`ClusterConfig::join`] with the reason why its last try has led to no member. The list is
+    /// empty while this node has other members.
+    pub fn join_errors(&self) -> Vec<(String, String)> {
+        if self.view().members().len() > 1 {
+            return Vec::new();
+        }
+        lock(&self.counters.join_errors)
+            .clone()
+            .into_iter()
+            .collect()
+    }
+
     /// Returns the node's counters.
     pub fn stats(&self) -> Stats {
         self.counters.stats()

@@ -64,6 +64,8 @@ pub(crate) struct Counters {
     pub(crate) has_candidates: AtomicBool,
     /// True if the last lookup of such a name has failed.
     pub(crate) has_unresolved: AtomicBool,
+    /// The result of the last try of each place to join, for the time in which it leads to no member.
+    pub(crate) join_errors: Mutex<std::collections::BTreeMap<String, String>>,
     /// The newer process that runs under this node's name, once this node has withdrawn.
     pub(crate) namesake: OnceLock<Node>,
     pub(crate) problems: Mutex<Vec<PeerProblem>>,

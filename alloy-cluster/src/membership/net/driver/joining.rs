@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use super::Driver;
+use crate::lock::lock;
 use crate::membership::{ClusterEvent, Phase};
 
 /// Interval at which the addresses to join are contacted while this node is alone.
@@ -17,6 +18,8 @@ const JOIN_PATIENCE: Duration = Duration::from_secs(3);
 const HINT_DELAY: Duration = Duration::from_millis(500);
 /// The time that a program needs before its driver runs, and after the wait until its keys run.
 const START_TIME: Duration = Duration::from_secs(1);
+
+const NO_ANSWER: &str = "nobody has answered yet";
 
 impl Driver {
     pub(super) fn rejoin_pause(&self) -> Duration {
@@ -34,9 +37,7 @@ impl Driver {
         } else if is_late && !self.is_lonely_told && !self.join.is_empty() {
             self.is_lonely_told = true;
             let problem = self.swim.problems(Instant::now()).into_iter().next();
-            let reason = problem.map_or("nobody has answered yet".to_owned(), |problem| {
-                problem.to_string()
-            });
+            let reason = problem.map_or(NO_ANSWER.to_owned(), |problem| problem.to_string());
             let tried: Vec<&str> = self.join.iter().map(|(text, _)| text.as_str()).collect();
             self.tell(ClusterEvent::JoinFailed {
                 address: tried.join(", "),
@@ -60,6 +61,8 @@ impl Driver {
     }
 
     pub(super) fn handle_lookup(&mut self, address: String, found: io::Result<Vec<SocketAddr>>) {
+        let error = self.join_error(&found);
+        lock(&self.counters.join_errors).insert(address.clone(), error);
         match found {
             Ok(addresses) => {
                 self.unresolved.remove(&address);
@@ -90,6 +93,21 @@ impl Driver {
             self.follow_hint();
         }
         self.publish_lookups();
+    }
+
+    /// Returns the reason why a place with this result has led to no member.
+    fn join_error(&self, found: &io::Result<Vec<SocketAddr>>) -> String {
+        let addresses = match found {
+            Ok(addresses) => addresses,
+            Err(error) => return error.to_string(),
+        };
+        let mine = self.swim.view().address(&self.receiver.me);
+        if addresses.iter().all(|found| Some(*found) == mine) {
+            return "it leads to no other node".to_owned();
+        }
+        let mut problems = self.swim.problems(Instant::now()).into_iter();
+        let problem = problems.find(|problem| addresses.contains(&problem.address));
+        problem.map_or(NO_ANSWER.to_owned(), |problem| problem.to_string())
     }
 
     fn follow_hint(&mut self) {
