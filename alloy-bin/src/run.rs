@@ -222,8 +222,10 @@ async fn serve(mut flags: RunFlags) -> anyhow::Result<ExitCode> {
         tail,
         support,
         reload: graph.clone(),
+        front: front.clone(),
+        is_port_shared: links.is_some(),
         #[cfg(feature = "ui")]
-        lag: alloy_server::LagHistory::default(),
+        history: alloy_server::History::default(),
         pages: alloy_http::in_memory_page,
     });
     let shown = Arc::downgrade(&state);
@@ -280,11 +282,11 @@ async fn serve(mut flags: RunFlags) -> anyhow::Result<ExitCode> {
         move || tell_repeats(logs.clone())
     });
     #[cfg(feature = "ui")]
-    let lag = supervise("recording the lag of the WALs", {
+    let recording = supervise("recording the recent past", {
         let state = state.clone();
         move || {
             let state = state.clone();
-            async move { alloy_server::LagHistory::follow(&state).await }
+            async move { alloy_server::History::follow(&state).await }
         }
     });
 
@@ -322,7 +324,7 @@ async fn serve(mut flags: RunFlags) -> anyhow::Result<ExitCode> {
     watching.iter().for_each(JoinHandle::abort);
     looking.abort();
     #[cfg(feature = "ui")]
-    lag.abort();
+    recording.abort();
     tracing::info!(signal, "stopping");
     manager.tell("STOPPING=1");
     state.ready.store(false, Ordering::Relaxed);

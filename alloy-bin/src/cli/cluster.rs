@@ -92,7 +92,7 @@ enum Command {
     },
     /// Explains why a member owns a target or file, and who would be next.
     Explain {
-        /// A URL, host:port, the path or name of a file, or a key in hexadecimal as `owners` prints it.
+        /// A URL, host:port, the value of any label of a target, the path or name of a file, or a key in hexadecimal as `owners` prints it.
         key: String,
     },
     /// Computes which targets would move if members joined, left or failed. Nothing is changed.
@@ -375,7 +375,7 @@ fn explain(answer: &Value) -> anyhow::Result<String> {
     let dropped = items(answer, "dropped");
     if explained.is_empty() && dropped.is_empty() {
         bail!(
-            "no component of the agent knows that name or key; `alloy cluster owners` prints those it knows"
+            "no component of the agent knows that name or key, and no target has it as a label; `alloy cluster owners` prints those it knows"
         );
     }
     let one = |key: &Value| {

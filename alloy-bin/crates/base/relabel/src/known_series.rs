@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use super::{NewRenames, Relabeler, Renames, renames};
+use super::{Drops, NewRenames, Outcome, Relabeler, Renames, renames};
 use alloy_formats::SharedValues;
 use alloy_formats::telemetry::{ByGroup, KnownSamples, Lanes, Metadata, SampleBatch, SeriesId};
 
@@ -35,6 +35,7 @@ struct KeptSeries {
     runs: Box<[Run]>,
     /// The number of series before the rules.
     count: usize,
+    drops: Drops,
     renames: Renames,
 }
 
@@ -122,6 +123,7 @@ impl Relabeler {
                     applied
                 }
             };
+            self.counts.add(kept.count, &kept.drops);
             let samples = self.keep(group, &kept);
             if !samples.is_empty() {
                 kept_groups.push(match labels {
@@ -145,7 +147,12 @@ impl Relabeler {
 
     /// Does the same as [`relabel`](Relabeler::relabel) for series that do not come again: without the cache and the counters.
     pub fn relabel_once(&self, batch: &SampleBatch) -> SampleBatch {
-        self.apply_to_part(batch, &mut NewRenames::default(), |_| {})
+        self.apply_to_part(
+            batch,
+            &mut NewRenames::default(),
+            &mut Drops::default(),
+            |_| {},
+        )
     }
 
     /// Runs the rules on the series of a new group. The result has their new labels, unless the group is read in parts. `None`:
@@ -155,9 +162,9 @@ impl Relabeler {
         group: &KnownSamples,
     ) -> Option<(KeptSeries, Option<Arc<SampleBatch>>)> {
         let (mut runs, mut labels, mut count, mut kept_count) = (Vec::<Run>::new(), None, 0, 0);
-        let mut renames = NewRenames::default();
+        let (mut renames, mut drops) = (NewRenames::default(), Drops::default());
         let fits = group.for_each_part(&mut |part| {
-            let kept = self.apply_to_part(part, &mut renames, |index| {
+            let kept = self.apply_to_part(part, &mut renames, &mut drops, |index| {
                 let place = count + index;
                 match runs.last_mut() {
                     Some(last) if last.end == place => last.end += 1,
@@ -178,6 +185,7 @@ impl Relabeler {
                     series: SeriesId::new(),
                     runs: runs.into(),
                     count: count as usize,
+                    drops,
                     renames: Renames::default().with(renames),
                 },
                 labels,
@@ -191,11 +199,15 @@ impl Relabeler {
         &self,
         series: &SampleBatch,
         renames: &mut NewRenames,
+        drops: &mut Drops,
         mut note_kept: impl FnMut(u32),
     ) -> SampleBatch {
         let mut labels = SampleBatch::with_room_of(series);
         for (index, sample) in (0..).zip(series.iter()) {
-            if let Some(kept) = self.outcome(sample.labels).labels(sample.labels) {
+            let outcome = self.outcome(sample.labels);
+            if let Outcome::Dropped(rule) = outcome {
+                drops.add(rule, 1);
+            } else if let Some(kept) = outcome.labels(sample.labels) {
                 note_kept(index);
                 renames.note_series(sample.labels, kept);
                 labels.push_as(kept, &sample);
@@ -338,6 +350,9 @@ mod tests {
         }
         let processed = relabeler.figures.processed.load(Ordering::Relaxed);
         assert_eq!(processed, 27, "reading the labels later counts nothing");
+        assert_eq!(relabeler.counts.by_rule(), [(27, 9), (18, 0)]);
+        relabeler.relabel(&whole(4), Instant::now());
+        assert_eq!(relabeler.counts.by_rule(), [(36, 12), (24, 0)]);
         let other = SampleBatch::again(3, SeriesId::new(), vec![(9, 1.0); 9], read);
         assert_eq!(
             relabeler.relabel_known(&other, Instant::now()).len(),

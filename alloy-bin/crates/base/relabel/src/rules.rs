@@ -62,13 +62,34 @@ impl Rules {
         self.0.is_empty()
     }
 
+    /// Returns the number of rules.
+    pub fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Returns the name of the rule with this index, such as `rule 2 of 3`.
+    pub fn name(&self, index: usize) -> String {
+        format!("rule {} of {}", index + 1, self.len())
+    }
+
+    /// Returns each rule as pages show it, without the texts that may be credentials.
+    pub fn shown(&self) -> impl Iterator<Item = String> {
+        self.iter().map(Rule::shown)
+    }
+
     pub(super) fn iter(&self) -> impl Iterator<Item = &Rule> {
         self.0.iter().map(|rule| &**rule)
     }
 
     /// Rewrites the labels. Returns false if the series or target is dropped.
     pub fn apply<'a>(&'a self, labels: &mut LabelSet<'a>) -> bool {
-        self.0.iter().all(|rule| rule.apply(labels))
+        self.try_apply(labels).is_ok()
+    }
+
+    /// Rewrites the labels. The error is the index of the rule that drops the series or target.
+    pub fn try_apply<'a>(&'a self, labels: &mut LabelSet<'a>) -> Result<(), usize> {
+        let dropping = self.0.iter().position(|rule| !rule.apply(labels));
+        dropping.map_or(Ok(()), Err)
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use super::known_series::KnownSeries;
-use super::{LabelSet, NewRenames, Rules};
+use super::{Drops, LabelSet, NewRenames, RuleCounts, Rules};
 use alloy_formats::ByHash;
 use alloy_formats::telemetry::{Labels, LabelsRef, STALE_NAN, SampleBatch, metrics};
 
@@ -37,6 +37,8 @@ pub struct Relabeler {
     pub(super) known: KnownSeries,
     /// The counters.
     pub figures: RelabelMetrics,
+    /// The samples that each rule has dropped.
+    pub counts: RuleCounts,
 }
 
 metrics! {
@@ -71,8 +73,8 @@ impl RelabelMetrics {
 pub enum Outcome {
     /// The series keeps its labels.
     Same,
-    /// The series is dropped.
-    Dropped,
+    /// The rule with this index drops the series; see [`Drops`].
+    Dropped(usize),
     /// The series gets these labels.
     Changed(Labels),
 }
@@ -83,7 +85,7 @@ impl Outcome {
         match self {
             Outcome::Same => Some(before),
             Outcome::Changed(labels) => Some(labels.as_ref()),
-            Outcome::Dropped => None,
+            Outcome::Dropped(_) => None,
         }
     }
 }
@@ -110,6 +112,7 @@ impl Relabeler {
         let entries = AtomicUsize::new(0);
         let known = KnownSeries::default();
         Relabeler {
+            counts: RuleCounts::new(&rules),
             rules,
             added,
             limit,
@@ -134,18 +137,24 @@ impl Relabeler {
     /// labels left is dropped. A staleness marker, which ends a series, is treated like the other
     /// samples of the series; then the series is removed from the cache.
     pub fn relabel(&self, batch: &SampleBatch, now: Instant) -> SampleBatch {
-        let (mut kept, hits) = self.relabel_cached(batch, now);
+        let (mut kept, hits, drops) = self.relabel_cached(batch, now);
         for (series, exemplars) in batch.late_exemplars() {
             if let Some(labels) = self.outcome(series.as_ref()).labels(series.as_ref()) {
                 kept.add_late_exemplars(labels.to_owned(), exemplars.clone());
             }
         }
         self.figures.count(batch.len(), hits, kept.len());
+        self.counts.add(batch.len(), &drops);
         kept
     }
 
-    /// Relabels the samples without counting them. The result also contains the number of hits.
-    pub(super) fn relabel_cached(&self, batch: &SampleBatch, now: Instant) -> (SampleBatch, usize) {
+    /// Relabels the samples without counting them. The result also contains the number of hits, and the dropped samples.
+    pub(super) fn relabel_cached(
+        &self,
+        batch: &SampleBatch,
+        now: Instant,
+    ) -> (SampleBatch, usize, Drops) {
+        let mut drops = Drops::default();
         let mut kept = SampleBatch::with_room_of(batch);
         let (mut hits, mut change) = (0, 0);
         let (metadata, mut renames) = (batch.metadata(), NewRenames::default());
@@ -179,6 +188,8 @@ impl Relabeler {
                 if !metadata.is_empty() && matches!(slot.outcome, Outcome::Changed(_)) {
                     renames.note_series(sample.labels, labels);
                 }
+            } else if let Outcome::Dropped(rule) = slot.outcome {
+                drops.add(rule, 1);
             }
             if sample.value.to_bits() == STALE_NAN.to_bits() {
                 shard.remove(place);
@@ -192,7 +203,7 @@ impl Relabeler {
         if let Some(metadata) = renames.applied_to(metadata) {
             kept.set_metadata(metadata);
         }
-        (kept, hits)
+        (kept, hits, drops)
     }
 
     /// Runs the rules on one series, without the cache.
@@ -202,14 +213,14 @@ impl Relabeler {
             .iter()
             .filter(|(name, _)| series.get(name).is_none());
         let mut labels = LabelSet::new(series.iter().chain(added));
-        if !self.rules.apply(&mut labels) {
-            return Outcome::Dropped;
+        if let Err(rule) = self.rules.try_apply(&mut labels) {
+            return Outcome::Dropped(rule);
         }
         let labels = Labels::new(labels.into_pairs());
         if labels.as_ref() == series {
             Outcome::Same
         } else if labels.iter().next().is_none() {
-            Outcome::Dropped
+            Outcome::Dropped(self.rules.len())
         } else {
             Outcome::Changed(labels)
         }

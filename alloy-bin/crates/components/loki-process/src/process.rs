@@ -9,11 +9,12 @@ use tokio_util::sync::CancellationToken;
 use self::stage_report::StageReport;
 use self::watchers::Watchers;
 use crate::stages::Pipeline;
+use crate::stages::census::StepCounts;
 use crate::traced::process_traced;
 use alloy_component::log_source::Question;
 use alloy_component::{
     Component, ConsumeError, Consumer, Context, Current, ExportType, Fanout, LogsReceiver,
-    Unfinished, Watcher, export,
+    StageCounts, Unfinished, Watcher, export,
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect, LogBatch, LogStream, Page, metrics, write_metrics};
@@ -77,6 +78,8 @@ metrics! {
 struct ActiveSettings {
     pipeline: Pipeline,
     report: StageReport,
+    /// The lines of each step, in the batches that were accepted.
+    steps: Mutex<Vec<StepCounts>>,
     next: Fanout<LogBatch>,
 }
 
@@ -84,9 +87,23 @@ impl ActiveSettings {
     fn new(arguments: Arguments) -> Self {
         ActiveSettings {
             report: StageReport::default(),
+            steps: Mutex::default(),
             pipeline: arguments.pipeline,
             next: Fanout::new(arguments.forward_to),
         }
+    }
+
+    fn count(&self, of_batch: &[StepCounts]) {
+        let mut steps = self.steps.lock().unwrap_or_else(PoisonError::into_inner);
+        steps.resize(of_batch.len(), StepCounts::default());
+        for (total, counts) in steps.iter_mut().zip(of_batch) {
+            *total += *counts;
+        }
+    }
+
+    fn stages(&self) -> Vec<StageCounts> {
+        let steps = self.steps.lock().unwrap_or_else(PoisonError::into_inner);
+        self.pipeline.census.counted(&steps)
     }
 }
 
@@ -137,6 +154,10 @@ impl Component for Process {
         Ok(())
     }
 
+    fn stages(&self) -> Vec<StageCounts> {
+        self.receiver.now.get().stages()
+    }
+
     fn collect(&self, page: &mut Page) {
         self.receiver.collect(page);
         let now = self.receiver.now.get();
@@ -157,7 +178,7 @@ impl Consumer<LogBatch> for Receiver {
         let now = self.now.get();
         let outcome =
             process_traced(&now.pipeline, batch).unwrap_or_else(|| now.pipeline.process(batch));
-        self.watchers.show(batch, &outcome);
+        self.watchers.show(&now.pipeline.census, batch, &outcome);
         if !outcome.wait.is_zero() {
             tokio::time::sleep(outcome.wait).await;
         }
@@ -168,6 +189,7 @@ impl Consumer<LogBatch> for Receiver {
             return Err(error);
         }
         now.report.add(now.pipeline.searches.all(), &outcome.found);
+        now.count(&outcome.steps);
         let misread = &outcome.misread;
         if misread.count > 0 {
             report(&MISREAD, format_args!("{:?}", misread.first));

@@ -9,13 +9,13 @@ use tokio_util::sync::CancellationToken;
 
 use alloy_component::{
     Component, ConsumeError, Consumer, Context, Current, ExportType, Exports, Fanout, LogsReceiver,
-    Unfinished, export,
+    StageCounts, Unfinished, export,
 };
 use alloy_config::{Body, Capsule, Decode, Value};
 use alloy_formats::telemetry::{
     Collect, Labels, LogBatch, LogStream, Page, metrics, write_metrics,
 };
-use alloy_relabel::{LabelSet, Rules};
+use alloy_relabel::{Drops, LabelSet, RuleCounts, Rules};
 use alloy_system::{Fault, Flow, report};
 
 const NO_LABEL: Fault = Fault::notice(
@@ -72,8 +72,9 @@ struct ActiveSettings {
     rules: Rules,
     max_cache_size: usize,
     next: Fanout<LogBatch>,
-    /// The new labels of each known stream, or `None` if the stream is dropped.
-    known: Mutex<HashMap<Labels, Option<Labels>>>,
+    /// The new labels of each known stream, or the index of the rule that drops it.
+    known: Mutex<HashMap<Labels, Result<Labels, usize>>>,
+    counts: RuleCounts,
 }
 
 impl ActiveSettings {
@@ -84,6 +85,7 @@ impl ActiveSettings {
             max_cache_size,
         } = arguments;
         ActiveSettings {
+            counts: RuleCounts::new(&rules),
             rules,
             max_cache_size,
             next: Fanout::new(forward_to),
@@ -91,25 +93,28 @@ impl ActiveSettings {
         }
     }
 
-    /// Returns the remaining streams and, for each of them, the place of its first entry in the old
-    /// batch.
-    fn relabel(&self, batch: &LogBatch, metrics: &RelabelMetrics) -> (LogBatch, Vec<usize>) {
+    /// Returns the remaining streams, for each of them the place of its first entry in the old batch, and the dropped
+    /// lines.
+    fn relabel(&self, batch: &LogBatch, metrics: &RelabelMetrics) -> (LogBatch, Vec<usize>, Drops) {
         let mut kept = batch.with_streams(Vec::new());
-        let (mut places, mut place) = (Vec::new(), 0);
+        let (mut places, mut place, mut drops) = (Vec::new(), 0, Drops::default());
         for stream in &batch.streams {
-            if let Some(labels) = self.outcome(&stream.labels, metrics) {
-                kept.streams.push(LogStream {
-                    labels,
-                    entries: stream.entries.clone(),
-                });
-                places.push(place);
+            match self.outcome(&stream.labels, metrics) {
+                Ok(labels) => {
+                    kept.streams.push(LogStream {
+                        labels,
+                        entries: stream.entries.clone(),
+                    });
+                    places.push(place);
+                }
+                Err(rule) => drops.add(rule, stream.entries.len()),
             }
             place += stream.entries.len();
         }
-        (kept, places)
+        (kept, places, drops)
     }
 
-    fn outcome(&self, labels: &Labels, metrics: &RelabelMetrics) -> Option<Labels> {
+    fn outcome(&self, labels: &Labels, metrics: &RelabelMetrics) -> Result<Labels, usize> {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(outcome) = known.get(labels) {
             metrics.hits.fetch_add(1, Relaxed);
@@ -119,15 +124,15 @@ impl ActiveSettings {
         let mut set = LabelSet::new(labels.iter());
         let outcome = self
             .rules
-            .apply(&mut set)
-            .then(|| Labels::new(set.into_pairs()));
+            .try_apply(&mut set)
+            .map(|()| Labels::new(set.into_pairs()));
         if outcome
             .as_ref()
-            .is_some_and(|labels| labels.iter().next().is_none())
+            .is_ok_and(|labels| labels.iter().next().is_none())
         {
             // Such a stream cannot be sent. It stays out of the cache, so that it is reported as long as it has lines.
             report(&NO_LABEL, labels.as_ref());
-            return None;
+            return Err(self.rules.len());
         }
         if known.len() >= self.max_cache_size {
             // Rules are cheap and there are few streams. So clearing the cache costs less than
@@ -182,6 +187,11 @@ impl Component for Relabel {
         Ok(())
     }
 
+    fn stages(&self) -> Vec<StageCounts> {
+        let now = self.receiver.now.get();
+        StageCounts::of_rules(&now.rules, &now.counts)
+    }
+
     fn collect(&self, page: &mut Page) {
         self.receiver.metrics.collect(page);
         let size = self
@@ -203,10 +213,11 @@ impl Component for Relabel {
 impl Consumer<LogBatch> for Receiver {
     async fn consume(&self, batch: &LogBatch) -> Result<(), ConsumeError> {
         let now = self.now.get();
-        let (kept, _) = now.relabel(batch, &self.metrics);
+        let (kept, _, drops) = now.relabel(batch, &self.metrics);
         if !kept.is_empty() {
             now.next.hand_on(&kept).await?;
         }
+        now.counts.add(batch.len(), &drops);
         self.metrics
             .processed
             .fetch_add(batch.len() as u64, Relaxed);
@@ -220,7 +231,7 @@ impl Consumer<LogBatch> for Receiver {
 
     fn unfinished(&self, batch: &LogBatch) -> Option<Unfinished> {
         let now = self.now.get();
-        let (kept, places) = now.relabel(batch, &RelabelMetrics::default());
+        let (kept, places, _) = now.relabel(batch, &RelabelMetrics::default());
         let next = now.next.unfinished(&kept)?;
         let mut from = next.from;
         for (stream, place) in kept.streams.iter().zip(places) {

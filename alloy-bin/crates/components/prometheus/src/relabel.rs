@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use alloy_component::{
     Component, ConsumeError, Consumer, Context, ExportType, Exports, Fanout, MetricsReceiver,
-    SeriesPath, export,
+    SeriesPath, StageCounts, export,
 };
 use alloy_config::{Body, Capsule, Decode, Value};
 use alloy_formats::telemetry::{Collect, Labels, Page, SampleBatch, write_metrics};
@@ -144,6 +144,11 @@ impl Component for Relabel {
             .lock()
             .unwrap_or_else(PoisonError::into_inner) = Arc::new(now);
         Ok(())
+    }
+
+    fn stages(&self) -> Vec<StageCounts> {
+        let relabeler = &self.receiver.now().relabeler;
+        StageCounts::of_rules(relabeler.rules(), &relabeler.counts)
     }
 
     fn collect(&self, page: &mut Page) {

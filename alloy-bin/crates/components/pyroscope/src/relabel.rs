@@ -8,11 +8,11 @@ use tokio_util::sync::CancellationToken;
 
 use alloy_component::{
     Component, ConsumeError, Consumer, Context, Current, ExportType, Exports, Fanout,
-    ProfilesReceiver, export,
+    ProfilesReceiver, StageCounts, export,
 };
 use alloy_config::{Body, Capsule, Decode, Value};
 use alloy_formats::telemetry::{Collect, Labels, Page, ProfileBatch, metrics, write_metrics};
-use alloy_relabel::{LabelSet, Rules};
+use alloy_relabel::{Drops, LabelSet, RuleCounts, Rules};
 use alloy_system::Flow;
 
 /// The arguments of the block.
@@ -56,22 +56,26 @@ metrics! {
 
 struct ActiveSettings {
     rules: Rules,
+    counts: RuleCounts,
     next: Fanout<ProfileBatch>,
 }
 
 impl ActiveSettings {
     fn new(Arguments { forward_to, rules }: Arguments) -> Self {
         ActiveSettings {
+            counts: RuleCounts::new(&rules),
             rules,
             next: Fanout::new(forward_to),
         }
     }
 
-    fn outcome(&self, labels: &Labels) -> Option<Labels> {
+    fn outcome(&self, labels: &Labels, drops: &mut Drops) -> Option<Labels> {
         let mut set = LabelSet::new(labels.iter());
-        self.rules
-            .apply(&mut set)
-            .then(|| Labels::new(set.into_pairs()))
+        if let Err(rule) = self.rules.try_apply(&mut set) {
+            drops.add(rule, 1);
+            return None;
+        }
+        Some(Labels::new(set.into_pairs()))
     }
 }
 
@@ -119,6 +123,11 @@ impl Component for Relabel {
         Ok(())
     }
 
+    fn stages(&self) -> Vec<StageCounts> {
+        let now = self.receiver.now.get();
+        StageCounts::of_rules(&now.rules, &now.counts)
+    }
+
     fn collect(&self, page: &mut Page) {
         self.receiver.collect(page);
         let dropped = self
@@ -137,10 +146,12 @@ impl Component for Relabel {
 impl Consumer<ProfileBatch> for Receiver {
     async fn consume(&self, batch: &ProfileBatch) -> Result<(), ConsumeError> {
         let now = self.now.get();
-        let kept = batch.relabeled(|labels| now.outcome(labels));
+        let mut drops = Drops::default();
+        let kept = batch.relabeled(|labels| now.outcome(labels, &mut drops));
         if !kept.profiles.is_empty() {
             now.next.hand_on(&kept).await?;
         }
+        now.counts.add(batch.profiles.len(), &drops);
         self.processed
             .fetch_add(batch.profiles.len() as u64, Relaxed);
         self.written.fetch_add(kept.profiles.len() as u64, Relaxed);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
-use crate::{SharedTarget, Watcher};
+use crate::{SharedTarget, StageCounts, Watcher};
 use alloy_config::syntax::ast::Block;
 use alloy_config::syntax::{Diagnostic, Diagnostics};
 use alloy_config::{
@@ -78,6 +78,11 @@ pub trait Component: Send + Sync + Sized + 'static {
     /// status pages. `None` if the component relabels no targets.
     fn relabeled(&self) -> Option<(Vec<SharedTarget>, Rules)> {
         None
+    }
+
+    /// Returns the stages or rules that the component applies to data, in their order, for status pages.
+    fn stages(&self) -> Vec<StageCounts> {
+        Vec::new()
     }
 
     /// Returns the target with this key as the component was given it, for status pages.
@@ -444,6 +449,8 @@ pub trait Running: Send + Sync {
     fn collect(&self, page: &mut Page);
     /// See [`Component::relabeled`].
     fn relabeled(&self) -> Option<(Vec<SharedTarget>, Rules)>;
+    /// See [`Component::stages`].
+    fn stages(&self) -> Vec<StageCounts>;
     /// See [`Component::target`].
     fn target(&self, _key: u64) -> Option<SharedTarget> {
         None
@@ -483,6 +490,10 @@ impl<C: Component> Running for Built<C> {
 
     fn relabeled(&self) -> Option<(Vec<SharedTarget>, Rules)> {
         self.0.relabeled()
+    }
+
+    fn stages(&self) -> Vec<StageCounts> {
+        self.0.stages()
     }
 
     fn target(&self, key: u64) -> Option<SharedTarget> {

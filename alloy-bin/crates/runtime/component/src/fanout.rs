@@ -151,15 +151,15 @@ impl<B: Sync + 'static> Fanout<B> {
         Attempt::Last.scope(self.hand_on(batch)).await
     }
 
-    /// Does the same as [`Fanout::offer`] for batches of different sources, and returns the result of each. A receiver gets
-    /// them as one if it can, and otherwise at the same time, so that its log writes once.
-    pub async fn offer_all(&self, batches: &[B]) -> Vec<Result<(), ConsumeError>> {
-        let mut results = vec![Ok(()); batches.len()];
+    /// Does the same as [`Fanout::offer`] for batches of different sources, and returns for each the items that no filter
+    /// has dropped. A receiver gets them as one if it can, and otherwise at the same time, so that its log writes once.
+    pub async fn offer_all(&self, batches: &[B]) -> Vec<Result<u64, ConsumeError>> {
+        let mut results = vec![Ok(0); batches.len()];
         for receiver in self.receivers.iter() {
             let answers = Attempt::Last.scope(answers(&**receiver, batches)).await;
             for (result, answer) in results.iter_mut().zip(answers) {
-                if result.is_ok() {
-                    *result = answer;
+                if let Ok(most) = *result {
+                    *result = answer.map(|items| items.max(most));
                 }
             }
         }
@@ -190,11 +190,14 @@ impl<B: Sync + 'static> Fanout<B> {
 async fn answers<B: Sync + 'static>(
     receiver: &dyn Consumer<B>,
     batches: &[B],
-) -> Vec<Result<(), ConsumeError>> {
+) -> Vec<Result<u64, ConsumeError>> {
     if receiver.takes_several() {
-        vec![receiver.consume_several(batches).await; batches.len()]
+        let result = receiver.consume_several(batches).await;
+        let answer = |batch: &B| result.clone().map(|()| crate::tap::items(batch));
+        batches.iter().map(answer).collect()
     } else {
-        join_all(batches.iter().map(|batch| receiver.consume(batch))).await
+        let answer = |batch| crate::arrivals::counting(receiver.consume(batch));
+        join_all(batches.iter().map(answer)).await
     }
 }
 

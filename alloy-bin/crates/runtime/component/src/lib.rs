@@ -6,6 +6,7 @@
 //! | `consumer.rs` | the trait `Consumer`: how a batch passes from one component to the next |
 //! | `fanout.rs` | the receivers of one `forward_to` |
 //! | `branches.rs`, `attempt.rs` | all destinations take a batch, or none; what a refusal would cause |
+//! | `arrivals.rs` | the items of a batch that are left after all filters |
 //! | `one_writer.rs` | pushed data goes to the members that own its series |
 //! | `writer_name.rs` | the name of this agent in the labels of its totals |
 //! | `values.rs` | receivers as values of a configuration |
@@ -17,6 +18,7 @@
 //! | `series_path.rs` | the rules between a receiver of metrics and an endpoint |
 //! | `long_work.rs` | computations that must not delay other tasks |
 //! | `tap.rs`, `watcher.rs` | live debugging: batches that pass a receiver are shown to watchers |
+//! | `stage_counts.rs` | the items that each stage or rule has taken and dropped |
 //! | `polled.rs` | components that read a value repeatedly and export it |
 //! | `current.rs` | a value that is replaced while others use it |
 //! | `changes.rs` | events of components, which the graph handles |
@@ -26,6 +28,7 @@
 //! | `readers.rs`, `positions.rs` | the tasks that read a component's sources, and their saved positions |
 #![forbid(unsafe_code)]
 
+mod arrivals;
 mod attempt;
 mod branches;
 mod changes;
@@ -45,6 +48,7 @@ mod polled;
 pub mod positions;
 pub mod readers;
 mod series_path;
+mod stage_counts;
 mod tap;
 mod target;
 mod target_list;
@@ -71,6 +75,7 @@ pub use packed_target::replace_targets;
 pub use pairs::{label, read_label_set};
 pub use polled::{Polled, Source, text_value};
 pub use series_path::SeriesPath;
+pub use stage_counts::StageCounts;
 pub use tap::{Outlet, set_otlp_printer};
 pub use target::Target;
 pub use target_list::TargetList;

@@ -87,6 +87,7 @@ impl<B: Shown + Sync + 'static> Gate<B> {
         } else {
             &REFUSED
         };
+        crate::arrivals::note(self.account.flow(), items);
         let passing = std::pin::pin!(self.pass(batches));
         self.account
             .take_several(batches.len() as u64, items, refusal, passing)

@@ -37,6 +37,12 @@ pub struct Item {
     /// True if the rules or stages drop the item.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     is_dropped: bool,
+    /// The name of the rule or stage that drops it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    dropped_by: Option<String>,
+    /// The reason under which that stage counts its lines.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    drop_reason: Option<String>,
     text: String,
 }
 
@@ -51,6 +57,8 @@ impl Item {
             after_text: None,
             after_time_ms: None,
             is_dropped: false,
+            dropped_by: None,
+            drop_reason: None,
             text: cut(text),
         }
     }
@@ -69,15 +77,20 @@ impl Item {
         Item::new("line", Some(entry.timestamp_ns / 1_000_000), labels, line)
     }
 
-    /// Adds the item that the component makes of this one. `None` means that it drops it.
+    /// Adds the rule or stage that drops the item, with its reason.
     #[must_use]
-    pub fn becoming(self, after: Option<Item>) -> Self {
-        let Some(after) = after else {
-            return Item {
-                is_dropped: true,
-                ..self
-            };
-        };
+    pub fn dropped(self, by: String, reason: Option<String>) -> Self {
+        Item {
+            is_dropped: true,
+            dropped_by: Some(by),
+            drop_reason: reason,
+            ..self
+        }
+    }
+
+    /// Adds the item that the component makes of this one.
+    #[must_use]
+    pub fn becoming(self, after: Item) -> Self {
         Item {
             after: Some(after.labels).filter(|labels| *labels != self.labels),
             after_text: Some(after.text).filter(|text| *text != self.text),
@@ -94,11 +107,8 @@ impl Item {
         pairs: impl IntoIterator<Item = (&'l str, &'l str)>,
     ) -> Self {
         let mut labels = LabelSet::new(pairs);
-        if !rules.apply(&mut labels) {
-            return Item {
-                is_dropped: true,
-                ..self
-            };
+        if let Err(rule) = rules.try_apply(&mut labels) {
+            return self.dropped(rules.name(rule), None);
         }
         Item {
             after: Some(cut(shown_labels(

@@ -120,6 +120,11 @@ impl Live {
         self.running()?.relabeled()
     }
 
+    /// See [`alloy_component::Component::stages`].
+    pub(super) fn stages(&self) -> Option<Vec<alloy_component::StageCounts>> {
+        Some(self.running()?.stages())
+    }
+
     /// See [`alloy_component::Component::target`].
     pub(super) fn target(&self, key: u64) -> Option<SharedTarget> {
         self.running()?.target(key)

@@ -41,6 +41,12 @@ impl alloy_server::Components for Graph {
             .target(key)
     }
 
+    fn stages(&self, id: &str) -> Vec<alloy_component::StageCounts> {
+        let components = self.live_components();
+        let live = components.iter().find(|live| **live.id() == *id);
+        live.and_then(|live| live.stages()).unwrap_or_default()
+    }
+
     fn dropped_targets(&self) -> Vec<(String, usize)> {
         let dropped = |live: &Arc<Live>| {
             let Value::Object(exports) = live.context.exports.value() else {

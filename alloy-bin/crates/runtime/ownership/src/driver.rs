@@ -19,6 +19,7 @@ use crate::files::readers::{READERS, deliver_to_readers};
 use crate::inspection::costs::COSTS;
 use crate::inspection::diagnosis::PROBLEMS;
 use crate::inspection::facts::FACTS;
+use crate::inspection::views::VIEWS;
 use crate::member::admission::FOUNDING;
 use crate::member::alone::patience_alone;
 use crate::member::shard::Core;
@@ -64,6 +65,8 @@ impl Ownership {
             self.deliver_facts(component, message);
         } else if message.channel == PROBLEMS {
             self.deliver_problems(message);
+        } else if message.channel == VIEWS {
+            self.deliver_views(message);
         } else if message.channel == FOUNDING {
             self.admission().deliver_founding(&message.from);
         } else if message.channel == COSTS {

@@ -48,6 +48,7 @@ pub use inspection::simulation::{
 pub use inspection::survey::KeyCount;
 pub use intents::Inherited;
 pub use lock::lock;
+pub use member::deaths::DeadMember;
 pub use member::finished_work::FinishedWork;
 pub use member::flags::{ClusterFlags, Profile};
 pub use member::history::Change;

@@ -16,6 +16,7 @@ use crate::backlogs::{Destination, Destinations};
 use crate::files::log_shard::LogShard;
 use crate::files::periods::OwnerFence;
 use crate::inspection::diagnosis::Diagnosis;
+use crate::inspection::views::Views;
 use crate::intents::fence;
 use crate::lock::lock;
 use crate::member::admission::Admission;
@@ -47,6 +48,7 @@ struct Parts {
     relays: Relays,
     announcer: Announcer,
     diagnosis: Diagnosis,
+    views: Views,
     pulse: Pulse,
     zone_labels: ZoneLabels,
     /// The values that the components of this agent share, one of each type.
@@ -383,6 +385,7 @@ impl Ownership {
             relays: Relays::new(member.clone()),
             announcer: Announcer::new(member.clone()),
             diagnosis: Diagnosis::new(),
+            views: Views::new(),
             member,
             pulse,
             zone_labels: options.zone_labels.clone(),
@@ -420,6 +423,10 @@ impl Ownership {
 
     pub(crate) fn diagnosis(&self) -> &Diagnosis {
         &self.parts.diagnosis
+    }
+
+    pub(crate) fn views(&self) -> &Views {
+        &self.parts.views
     }
 
     pub(crate) fn pulse(&self) -> &Pulse {

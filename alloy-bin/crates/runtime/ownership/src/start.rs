@@ -152,6 +152,7 @@ pub async fn start(options: StartOptions) -> anyhow::Result<Joined> {
         hint,
         started: Instant::now(),
         is_newcomer: options.is_newcomer,
+        is_closed: false.into(),
         wanted: flags.wait_for_size,
         patience: Some(flags.wait_timeout).filter(|time| !time.is_zero()),
     };
@@ -251,7 +252,7 @@ impl MemberTask {
             tokio::join!(
                 events,
                 last_view,
-                keys.follow(&cluster, listen),
+                keys.follow(ownership.member(), listen),
                 ownership.admission().admit(),
                 ownership.admission().follow_founding(),
                 ownership.probe_storage()

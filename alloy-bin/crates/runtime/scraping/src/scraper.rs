@@ -681,7 +681,15 @@ async fn preview(current: Weak<Mutex<Current>>, key: u64) -> Result<Previewed, S
     let reducer = current
         .upgrade()
         .and_then(|current| lock(&current).reducer.clone());
-    crate::target::preview(spec, way.settings.clone(), way.fetcher.clone(), reducer).await
+    let paths = way.receivers.paths().unwrap_or_default();
+    crate::target::preview(
+        spec,
+        way.settings.clone(),
+        way.fetcher.clone(),
+        reducer,
+        &paths,
+    )
+    .await
 }
 
 /// Returns a target, unless it or its component is gone.

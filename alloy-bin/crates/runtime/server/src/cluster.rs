@@ -2,6 +2,7 @@
 //! Alloy's `/api/v0/web/peers`.
 
 mod dropped;
+mod labelled;
 
 use std::sync::Arc;
 
@@ -190,17 +191,26 @@ async fn ownership(Extract(state): Extract<Arc<State>>, Query(which): Query<Whic
         offset,
         limit,
     } = which;
-    let filter = Filter {
+    let named = Filter {
         component,
         owner,
         search,
-        key,
+        key: key.clone(),
+        among: None,
     };
-    let explained = match filter.key {
+    let filter = match &key {
+        Some(value) if state.ownership.list(&named).is_empty() => Filter {
+            key: None,
+            among: Some(long_work(|| labelled::keys(&state, value))),
+            ..named
+        },
+        _ => named,
+    };
+    let explained = match key {
         Some(_) => Some(state.ownership.explain_with_costs(&filter).await),
         None => None,
     };
-    let dropped = match &filter.key {
+    let dropped = match &key {
         Some(name) => long_work(|| dropped::find(&*state.components, name)),
         None => Vec::new(),
     };

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::routes::State;
 use crate::progress::Progress;
-use alloy_component::{SharedTarget, Watcher};
+use alloy_component::{SharedTarget, StageCounts, Watcher};
 use alloy_relabel::Rules;
 use alloy_system::Account;
 
@@ -36,6 +36,9 @@ pub trait Components: Send + Sync {
     fn target(&self, _id: &str, _key: u64) -> Option<SharedTarget> {
         None
     }
+
+    /// Returns the stages or rules that a component applies to data, with their counts.
+    fn stages(&self, id: &str) -> Vec<StageCounts>;
 
     /// Returns the ids of the components whose rules drop targets, each with the number of these.
     fn dropped_targets(&self) -> Vec<(String, usize)> {

@@ -80,6 +80,13 @@ impl Front {
         !self.now().asks_clients
     }
 
+    /// Returns true if the port has TLS or a password.
+    #[cfg(feature = "ui")]
+    pub(super) fn is_protected(&self) -> bool {
+        let now = self.now();
+        now.tls.is_some() || now.auth.is_some()
+    }
+
     pub(super) fn tls(&self) -> Option<Arc<rustls::ServerConfig>> {
         self.now().tls.map(|tls| tls.config())
     }

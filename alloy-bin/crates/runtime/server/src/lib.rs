@@ -27,6 +27,8 @@
 //! | `support.rs` | `/-/support`: an archive with the data that maintainers need first |
 //! | `tail.rs` | `/api/v0/web/debug/ID`: live data that a component receives |
 //! | `rates.rs` | `/api/v0/web/graph`: the rates at which data passes the components |
+//! | `history.rs` | the recent past of the data flow and of each WAL |
+//! | `views.rs` | the parts of pages that members ask each other for |
 //! | `ui/` | the web user interface |
 //! | `settings.rs` | the `http` block |
 //! | `front.rs` | TLS and passwords between the port and the routes |
@@ -42,6 +44,8 @@ pub mod datagrams;
 mod events;
 mod forwarder;
 mod front;
+#[cfg(feature = "ui")]
+mod history;
 mod intake;
 mod listener;
 mod opening;
@@ -68,11 +72,15 @@ mod tls;
 mod tls_faults;
 #[cfg(feature = "ui")]
 mod ui;
+#[cfg(feature = "ui")]
+mod views;
 
 pub use body::{BodyError, RequestLimits, read_body, request_reservation, unpack_body};
 pub use components::{Component, Components, Details};
 pub use cors::Cors;
 pub use front::{Front, Protection};
+#[cfg(feature = "ui")]
+pub use history::History;
 pub use intake::{Refusal, RequestMetrics, count_refusal};
 pub use listener::{Divert, Limits, Listener, UNREAD, gives_up, handshake};
 pub use opening::{Opening, ports_tried};
@@ -89,8 +97,6 @@ pub use support::Support;
 pub use tail::{LiveDebugging, Tail};
 pub use tls::Tls;
 pub use tls_faults::{refuse_tls, report_handshake};
-#[cfg(feature = "ui")]
-pub use ui::LagHistory;
 
 /// TCP ports for messages that get no answer.
 pub mod streams {

@@ -3,6 +3,7 @@
 //!
 //! Nothing here knows single faults of components. They come from the components' accounts and their health.
 
+mod causes;
 mod endpoints;
 mod joined;
 mod membership;
@@ -31,6 +32,10 @@ use alloy_http::escape;
 use alloy_ownership::TargetCounts;
 use alloy_system::Severity::{self, Error, Notice, Warning};
 use alloy_system::{Account, Fate};
+
+/// The titles of problems that pages look for.
+pub(super) const UNHEALTHY: &str = "Component unhealthy";
+pub(super) const REFUSED: &str = "Configuration refused";
 
 /// The most problems of one member, the most severe first.
 const PROBLEMS_MAX: usize = 200;
@@ -180,18 +185,13 @@ fn list(state: &State) -> Vec<Problem> {
     if let Some(errors) = state.components.refused_configuration() {
         let advice = "The previous configuration continues to run. Correct the new one before the agent restarts: \
                       without --config.staged-rollout, it would start with these files, or not at all.";
-        let problem = Problem::new(Error, "Configuration refused", errors.trim_end(), advice);
+        let problem = Problem::new(Error, REFUSED, errors.trim_end(), advice);
         problems.push(problem.causing_others());
     }
     let unhealthy = state.components.unhealthy();
     for (id, reason) in &unhealthy {
         let advice = "See the error. The component continues when its cause is gone.";
-        let problem = Problem::new(
-            Error,
-            "Component unhealthy",
-            format!("{id}: {reason}"),
-            advice,
-        );
+        let problem = Problem::new(Error, UNHEALTHY, format!("{id}: {reason}"), advice);
         problems.push(problem.of_component(id).causing_others());
     }
     for (id, reason) in state.components.delayed() {
@@ -281,7 +281,7 @@ impl Problem {
     }
 
     /// Describes an entry of an account, with its count and its times.
-    pub(super) fn of_account(problem: &alloy_system::Problem) -> Self {
+    fn of_account(problem: &alloy_system::Problem) -> Self {
         let alloy_system::Problem {
             component,
             detail,
@@ -331,12 +331,23 @@ impl Problem {
 
     /// Makes another problem a part of this one. Its advice is left out, because it treats a symptom.
     fn add_consequence(&mut self, other: &Problem) {
-        self.detail += &format!("\nAs a result, {}", other.detail);
+        self.detail += &format!("{}{}", causes::CONSEQUENCE, other.detail);
         self.detail
             .truncate(self.detail.floor_char_boundary(DETAIL_BYTES_MAX));
         if other.rank() < self.rank() {
             self.severity.clone_from(&other.severity);
         }
+    }
+
+    /// True if the problem is one of this component.
+    #[cfg(feature = "ui")]
+    pub(super) fn concerns(&self, id: &str) -> bool {
+        self.component.as_deref() == Some(id) || self.page == Some(page_of(id))
+    }
+
+    #[cfg(feature = "ui")]
+    pub(super) fn is_notice(&self) -> bool {
+        self.severity == Notice.name()
     }
 
     fn is_acute_loss(&self) -> bool {

@@ -14,13 +14,14 @@ use serde::Deserialize;
 use super::cluster;
 use super::components::{self, Components};
 use super::events;
+use super::front::Front;
 use super::probes;
 use super::problems;
 use super::rates;
 use super::support::{Support, with_support};
 use super::tail::{self, Tail};
 #[cfg(feature = "ui")]
-use super::ui::{self, LagHistory};
+use super::{History, ui, views};
 use alloy_formats::telemetry::{Collect, Page};
 use alloy_http::{PageRequest, in_memory_maker};
 use alloy_ownership::Ownership;
@@ -48,9 +49,13 @@ pub struct State {
     pub support: Option<Arc<Support>>,
     /// Reloads the configuration.
     pub reload: Arc<dyn Reload>,
-    /// The lag of each log during the last hour.
+    /// The protection of the port.
+    pub front: Arc<Front>,
+    /// True if the members of the cluster use the same port.
+    pub is_port_shared: bool,
+    /// The recent past, for drawings.
     #[cfg(feature = "ui")]
-    pub lag: LagHistory,
+    pub history: History,
     /// Returns the metrics page of an exporter by its path.
     pub pages: fn(&str) -> Option<Arc<PageSource>>,
 }
@@ -117,7 +122,10 @@ pub fn router(state: Arc<State>) -> Router {
         .route("/debug/pprof/{*profile}", get(no_profiles))
         .route("/api/v0/events", get(events::events));
     #[cfg(feature = "ui")]
-    let router = router.merge(ui::routes());
+    let router = {
+        views::serve(&state);
+        router.merge(ui::routes()).fallback(ui::unknown_path)
+    };
     with_support(router.with_state(state.clone()), &state)
 }
 

@@ -33,11 +33,11 @@ pub(super) struct Largest {
     pub(super) matching: usize,
     pub(super) counted: usize,
     pub(super) series: usize,
-    /// The metrics with the most series.
+    /// The metrics of which the most series are sent.
     pub(super) metrics: Vec<Metric>,
     /// The number of series that would remain without the chosen labels.
     pub(super) series_without: usize,
-    /// The number of series that are sent, if a component has sums.
+    /// The number of series that are sent, if sums or rules change them.
     pub(super) series_sent: Option<usize>,
     /// The labels with the most values.
     pub(super) labels: Vec<(String, usize)>,
@@ -68,7 +68,7 @@ struct Tally {
     without: HashMap<String, HashSet<u64>>,
     /// The fingerprints of the series that are sent, by their names.
     sent: HashMap<String, HashSet<u64>>,
-    has_sums: bool,
+    is_reduced: bool,
     values: HashMap<String, HashSet<u64>>,
 }
 
@@ -102,7 +102,7 @@ async fn count(state: &State, Question { search, without }: &Question) -> Larges
             Ok((scraped, summed)) => {
                 tally.add(&scraped, without);
                 tally.add_sent(summed.as_ref().unwrap_or(&scraped));
-                tally.has_sums |= summed.is_some();
+                tally.is_reduced |= summed.is_some();
                 counted += 1;
             }
             Err(error) => errors.push(format!("{}: {error}", owned.name)),
@@ -117,7 +117,7 @@ async fn count(state: &State, Question { search, without }: &Question) -> Larges
         metrics,
         series_without: tally.without.values().map(HashSet::len).sum(),
         series_sent: tally
-            .has_sums
+            .is_reduced
             .then(|| tally.sent.values().map(HashSet::len).sum()),
         labels: top(labels.map(|(name, values)| (name, values.len())).collect()),
         errors,
@@ -139,10 +139,10 @@ impl Tally {
             name,
             series,
         };
-        top(self.metrics.clone().into_iter().collect())
-            .into_iter()
-            .map(metric)
-            .collect()
+        let mut all: Vec<Metric> = self.metrics.clone().into_iter().map(metric).collect();
+        all.sort_by(|a, b| (b.sent, b.series, &a.name).cmp(&(a.sent, a.series, &b.name)));
+        all.truncate(ROWS_MAX);
+        all
     }
 
     fn add_sent(&mut self, batch: &SampleBatch) {

@@ -1,8 +1,11 @@
 //! The scrape targets of the whole cluster with their states, for pages.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use super::routes::State;
+use super::views::Gap;
+use super::views::keys::{self, Wanted};
 use alloy_component::long_work;
 use alloy_config::shown_label;
 use alloy_ownership::{Fact, KeyFacts};
@@ -44,6 +47,25 @@ pub(super) struct Target {
 }
 
 impl Target {
+    fn new((known, labels): (KeyFacts, Vec<(String, String)>)) -> Self {
+        Target {
+            health: Health::of(known.fact.as_ref()),
+            known,
+            labels,
+        }
+    }
+
+    fn place(&self) -> impl Ord + use<'_> {
+        let owned = &self.known.owned;
+        (
+            self.health,
+            &owned.component,
+            &owned.name,
+            &owned.key,
+            &owned.owner,
+        )
+    }
+
     /// Returns the number of samples of the last scrape.
     pub(super) fn samples(&self) -> u64 {
         self.known
@@ -51,6 +73,13 @@ impl Target {
             .as_ref()
             .and_then(|fact| fact.samples)
             .unwrap_or(0)
+    }
+
+    /// Returns the number of those samples that were sent. An older member does not tell it, so all of them count.
+    pub(super) fn samples_sent(&self) -> u64 {
+        let fact = self.known.fact.as_ref();
+        fact.and_then(|fact| fact.samples_sent)
+            .unwrap_or(self.samples())
     }
 
     fn duration_ms(&self) -> u64 {
@@ -100,7 +129,33 @@ impl Counts {
     }
 }
 
-/// Returns the targets that match the search, those that are down first.
+/// The targets of the whole cluster.
+pub(super) struct Targets {
+    /// The targets, those that are down first.
+    pub(super) list: Vec<Target>,
+    /// The number of targets that other members have left out of their answers.
+    pub(super) left_out: usize,
+    pub(super) gaps: BTreeMap<String, Gap>,
+}
+
+/// Returns the targets of all members that match the search.
+pub(super) async fn of_cluster(state: &State, search: &str) -> Targets {
+    let wanted = Wanted {
+        targets: Some(search.to_owned()),
+        ..Wanted::default()
+    };
+    let (mut list, others) =
+        tokio::join!(list(state, search), keys::of_others(state, wanted, None));
+    list.extend(others.keys.into_iter().map(Target::new));
+    list.sort_by(|a, b| a.place().cmp(&b.place()));
+    Targets {
+        list,
+        left_out: others.left_out,
+        gaps: others.gaps,
+    }
+}
+
+/// Returns the targets that this member knows and that match the search.
 pub(super) async fn list(state: &State, search: &str) -> Vec<Target> {
     let words = words_of(search);
     let all = long_work(|| state.ownership.targets()).into_iter();
@@ -116,15 +171,7 @@ pub(super) async fn list(state: &State, search: &str) -> Vec<Target> {
         })
         .unzip();
     let known = state.ownership.know(owned).await.into_iter().zip(labels);
-    let target = |(known, labels): (KeyFacts, _)| Target {
-        health: Health::of(known.fact.as_ref()),
-        known,
-        labels,
-    };
-    let mut targets: Vec<Target> = known.map(target).collect();
-    // The list was sorted by name, and targets in the same state keep this order.
-    targets.sort_by_key(|target| target.health);
-    targets
+    known.map(Target::new).collect()
 }
 
 /// Splits a search into words for [`matches`]. Spaces between quotes belong to their word.

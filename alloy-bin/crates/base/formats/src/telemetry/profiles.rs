@@ -58,7 +58,7 @@ impl Profile {
 impl ProfileBatch {
     /// Returns a new batch with profiles of this batch whose labels may have changed. `outcome`
     /// returns the new labels of a profile, or `None` to leave the profile out.
-    pub fn relabeled(&self, outcome: impl Fn(&Labels) -> Option<Labels>) -> ProfileBatch {
+    pub fn relabeled(&self, mut outcome: impl FnMut(&Labels) -> Option<Labels>) -> ProfileBatch {
         let relabeled = |profile: &Profile| {
             Some(Profile {
                 labels: outcome(&profile.labels)?,

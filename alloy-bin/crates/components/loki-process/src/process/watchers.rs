@@ -3,6 +3,7 @@
 use std::sync::{Mutex, PoisonError};
 
 use crate::stages::Outcome;
+use crate::stages::census::Census;
 use alloy_component::{Item, Watcher};
 use alloy_formats::telemetry::{Labels, LogBatch, LogEntry};
 
@@ -19,7 +20,7 @@ impl Watchers {
     }
 
     /// Shows a batch with its outcome. A joined line is the result of its first part, and the other parts have none.
-    pub(super) fn show(&self, batch: &LogBatch, outcome: &Outcome) {
+    pub(super) fn show(&self, census: &Census, batch: &LogBatch, outcome: &Outcome) {
         let mut watchers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         watchers.retain(|watcher| !watcher.is_gone());
         if watchers.is_empty() {
@@ -29,14 +30,19 @@ impl Watchers {
         for (from, result) in outcome.from.iter().zip(lines(&outcome.batch)) {
             results[*from] = Some(result);
         }
-        let is_joined = outcome.joined_to_earlier(batch.len());
+        let mut droppers = vec![None; batch.len()];
+        for (from, step) in &outcome.drops {
+            droppers[*from] = Some(census.block(*step));
+        }
         for (index, (labels, entry)) in lines(batch).enumerate() {
             let item = || {
                 let item = Item::of_line(labels, entry);
-                match results[index] {
-                    Some((labels, entry)) => item.becoming(Some(Item::of_line(labels, entry))),
-                    None if is_joined[index] => item,
-                    None => item.becoming(None),
+                match (results[index], droppers[index]) {
+                    (Some((labels, entry)), _) => item.becoming(Item::of_line(labels, entry)),
+                    (None, Some(stage)) => {
+                        item.dropped(stage.name.clone(), Some(stage.reason.clone()))
+                    }
+                    (None, None) => item,
                 }
             };
             watchers.iter().for_each(|watcher| watcher.offer(item));

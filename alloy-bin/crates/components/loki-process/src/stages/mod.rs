@@ -4,6 +4,7 @@
 //! | file | content |
 //! | --- | --- |
 //! | `pipeline.rs`, `run.rs` | the list of stages, and the processing of a batch |
+//! | `census.rs` | the names of the stages, and the lines that each has taken and dropped |
 //! | `trace.rs` | the effect of each stage on each line |
 //! | `line.rs` | the state of a line: text, time, labels, and extracted values |
 //! | `label_sets.rs` | label sets that are created once for all lines of a batch that have them |
@@ -36,6 +37,7 @@
 //! it was accepted.
 
 mod carried;
+pub(crate) mod census;
 mod cri;
 mod decolorize;
 mod docker;

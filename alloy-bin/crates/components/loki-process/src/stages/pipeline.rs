@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use super::carried::{self, Carried, Updates};
+use super::census::{Census, StepCounts};
 use super::equal_times::{Changes, EqualTimes};
 use super::limit::Taken;
 use super::run::{Purpose, Run};
@@ -131,6 +132,8 @@ pub(super) enum Step {
 /// A list of compiled stages.
 pub struct Pipeline {
     pub(super) steps: Vec<Step>,
+    /// The blocks to which the steps belong.
+    pub(crate) census: Census,
     /// The things that the steps look for.
     pub(crate) searches: Searches,
     /// True for each step with a later step that reads extracted values. For the others, a stage
@@ -159,6 +162,10 @@ pub struct Outcome {
     pub(super) joined: Vec<(usize, usize)>,
     /// The number of dropped lines, by reason.
     pub dropped: Vec<(String, u64)>,
+    /// The first original entry of each dropped line, and the step that has dropped it.
+    pub(crate) drops: Vec<(usize, usize)>,
+    /// The lines of each step.
+    pub(crate) steps: Vec<StepCounts>,
     /// The time for which `limit` delays the batch.
     pub wait: Duration,
     pub(super) taken: Vec<(usize, Taken)>,
@@ -209,8 +216,10 @@ impl Pipeline {
         }
         let is_join = |step: &Step| matches!(step, Step::Do(Stage::Cri(_) | Stage::Multiline(_)));
         let joins = steps.iter().rposition(is_join).map_or(0, |last| last + 1);
+        let census = Census::of(&steps);
         Pipeline {
-            searches: Searches::of(&steps),
+            searches: Searches::of(&steps, &census),
+            census,
             steps,
             reads,
             joins,
@@ -451,17 +460,6 @@ impl Outcome {
     /// joined line.
     pub fn whole(&self, cut: usize) -> usize {
         whole(cut, &self.joined)
-    }
-
-    /// Returns for each of the original entries whether it lies inside a joined line, after its first part.
-    pub(crate) fn joined_to_earlier(&self, entries: usize) -> Vec<bool> {
-        let mut is_joined = vec![false; entries];
-        for (from, to) in &self.joined {
-            if let Some(parts) = is_joined.get_mut(from + 1..=*to) {
-                parts.fill(true);
-            }
-        }
-        is_joined
     }
 }
 

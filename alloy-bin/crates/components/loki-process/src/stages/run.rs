@@ -6,14 +6,13 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 
 use super::carried::{self, Earlier, Updates};
+use super::census::StepCounts;
 use super::equal_times::Changes;
 use super::join::{Blocks, LINE_END};
 use super::label_sets::LabelSets;
 use super::limit::{Taken, Verdict};
 use super::line::{Extracted, Line, Value};
-use super::pipeline::{
-    CRI_WAIT, DOCKER_STAGES, DOCKER_TIMESTAMP, EMPTY_ARRAY, LIMITED, MALFORMED, Misread, Step,
-};
+use super::pipeline::{CRI_WAIT, DOCKER_STAGES, DOCKER_TIMESTAMP, Misread, Step};
 use super::searches::Tally;
 use super::timestamp::Clocks;
 use super::trace::Seen;
@@ -83,7 +82,9 @@ pub(super) struct Run<'p> {
     /// The number of texts that `truncate` has cut, by kind.
     cut: BTreeMap<&'static str, u64>,
     pub(super) joined: Vec<(usize, usize)>,
-    dropped: Vec<(String, u64)>,
+    /// The first original entry of each dropped line, and its step.
+    drops: Vec<(usize, usize)>,
+    steps: Vec<StepCounts>,
     wait: Duration,
     taken: Vec<(usize, Taken)>,
     /// The lines before each step and at the end, if the run is traced.
@@ -137,7 +138,8 @@ impl<'p> Run<'p> {
             measured: Measured::default(),
             cut: BTreeMap::new(),
             joined: Vec::new(),
-            dropped: Vec::new(),
+            drops: Vec::new(),
+            steps: vec![StepCounts::default(); pipeline.steps.len()],
             wait: Duration::ZERO,
             taken: Vec::new(),
             seen: None,
@@ -214,6 +216,7 @@ impl<'p> Run<'p> {
         let pipeline = self.pipeline;
         while at < self.end {
             self.observe(&line, at);
+            self.steps[at].taken += 1;
             match &pipeline.steps[at] {
                 Step::Select { selector, jump } => {
                     if self.count(at, selector.matches(&line.labels, &line.text)) {
@@ -280,7 +283,7 @@ impl<'p> Run<'p> {
                 let elements = split_json::elements(&line, source.as_deref());
                 self.count(at, elements.is_some());
                 match elements {
-                    Some(elements) if elements.is_empty() => return self.drop(EMPTY_ARRAY),
+                    Some(elements) if elements.is_empty() => return self.drop(line.from, at),
                     Some(elements) => return self.go_split(line, elements, at + 1),
                     None => {}
                 }
@@ -290,6 +293,7 @@ impl<'p> Run<'p> {
                 self.count(at, found != Ok(None));
                 let found = found.unwrap_or_else(|text| {
                     self.misread.add(text);
+                    self.steps[at].failed += 1;
                     None
                 });
                 let is_set = found.is_some() || stage.on_failure == OnFailure::Fudge;
@@ -303,28 +307,28 @@ impl<'p> Run<'p> {
                 }
                 return line;
             }
-            Stage::Drop(stage, reason) if self.count(at, stage.drops(&line, self.now_ns)) => {
-                return self.drop(reason);
+            Stage::Drop(stage, _) if self.count(at, stage.drops(&line, self.now_ns)) => {
+                return self.drop(line.from, at);
             }
-            Stage::Match(Match::Drop(selector, reason))
+            Stage::Match(Match::Drop(selector, _))
                 if self.count(at, selector.matches(&line.labels, &line.text)) =>
             {
-                return self.drop(reason);
+                return self.drop(line.from, at);
             }
             Stage::Json(stage) => {
                 let is_object = stage.apply(&mut line);
                 self.count(at, is_object == Ok(true));
                 if is_object.is_err() {
-                    return self.drop(MALFORMED);
+                    return self.drop(line.from, at);
                 }
             }
             Stage::Limit(stage) => {
                 let is_within = self.is_within(stage, &line, at);
                 if !self.count(at, is_within) {
-                    return self.drop(LIMITED);
+                    return self.drop(line.from, at);
                 }
             }
-            Stage::Sampling(stage, reason) if !stage.keeps(&line) => return self.drop(reason),
+            Stage::Sampling(stage, _) if !stage.keeps(&line) => return self.drop(line.from, at),
             Stage::Metrics(metrics) => {
                 if self.purpose == Purpose::Deliver {
                     let tally = self.pipeline.searches.tally(&mut self.found, at);
@@ -350,6 +354,7 @@ impl<'p> Run<'p> {
                 let tally = self.pipeline.searches.tally(&mut self.found, at);
                 if let Err(reason) = other.edit(&mut line, &mut self.sets, tally) {
                     self.failed.add(reason);
+                    self.steps[at].failed += 1;
                 }
             }
         }
@@ -505,15 +510,27 @@ impl<'p> Run<'p> {
         true
     }
 
-    fn drop(&mut self, reason: &str) -> Option<Line<'p>> {
+    fn drop(&mut self, from: usize, at: usize) -> Option<Line<'p>> {
         if let Some(last) = self.seen.as_mut().and_then(|seen| seen.last_mut()) {
-            last.dropped = Some(reason.to_owned());
+            last.dropped = Some(self.pipeline.census.block(at).reason.clone());
         }
-        match self.dropped.iter_mut().find(|(other, _)| other == reason) {
-            Some((_, count)) => *count += 1,
-            None => self.dropped.push((reason.to_owned(), 1)),
-        }
+        self.steps[at].dropped += 1;
+        self.drops.push((from, at));
         None
+    }
+
+    /// Returns the number of dropped lines for each reason.
+    fn dropped_by_reason(&self) -> Vec<(String, u64)> {
+        let mut all: Vec<(String, u64)> = Vec::new();
+        let steps = self.steps.iter().enumerate();
+        for (at, counts) in steps.filter(|(_, counts)| counts.dropped > 0) {
+            let reason = &self.pipeline.census.block(at).reason;
+            match all.iter_mut().find(|(other, _)| other == reason) {
+                Some((_, count)) => *count += counts.dropped,
+                None => all.push((reason.clone(), counts.dropped)),
+            }
+        }
+        all
     }
 
     fn hand_on(&mut self, line: Line<'p>) {
@@ -584,14 +601,19 @@ impl<'p> Run<'p> {
     }
 
     pub(super) fn outcome(mut self) -> Outcome {
-        let times = self.move_apart();
+        let (times, dropped) = (self.move_apart(), self.dropped_by_reason());
+        for (at, counts) in self.steps.iter_mut().enumerate() {
+            counts.failed += self.pipeline.searches.unparsed(&self.found, at);
+        }
         let undo = carried::lock(&self.pipeline.carried).apply(&self.updates);
         let (streams, from): (Vec<_>, Vec<_>) = self.streams.into_iter().unzip();
         Outcome {
             batch: self.whole.with_streams(streams),
             from: from.concat(),
             joined: self.joined,
-            dropped: self.dropped,
+            dropped,
+            drops: self.drops,
+            steps: self.steps,
             wait: self.wait,
             taken: self.taken,
             times,

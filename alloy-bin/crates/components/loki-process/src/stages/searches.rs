@@ -3,6 +3,7 @@
 
 use std::ops::Range;
 
+use super::census::Census;
 use super::pipeline::{DOCKER_STAGES, Step};
 use super::{Stage, Tenant};
 use alloy_system::Attempts;
@@ -38,7 +39,7 @@ pub(crate) struct Searches {
 pub(super) struct Tally<'a>(&'a mut [Attempts]);
 
 impl Searches {
-    pub(super) fn of(steps: &[Step]) -> Self {
+    pub(super) fn of(steps: &[Step], census: &Census) -> Self {
         let mut described = Vec::new();
         while let Some(step) = steps.get(described.len()) {
             described.push(describe(step));
@@ -49,10 +50,9 @@ impl Searches {
         let (mut all, mut of_steps) = (Vec::new(), Vec::new());
         for (at, description) in described.iter().enumerate() {
             let first = all.len();
-            if let Some((name, kind, goals)) = description {
-                let stage = numbered(name, at, &described);
+            if let Some((kind, goals)) = description {
                 all.extend(goals.iter().map(|goal| Search {
-                    stage: stage.clone(),
+                    stage: census.block(at).name.clone(),
                     goal: goal.clone(),
                     kind: *kind,
                 }));
@@ -64,6 +64,15 @@ impl Searches {
 
     pub(crate) fn all(&self) -> &[Search] {
         &self.all
+    }
+
+    /// Returns the lines of a run that do not have the format that a step parses.
+    pub(super) fn unparsed(&self, counts: &[Attempts], step: usize) -> u64 {
+        let searches = self.of_steps[step].clone();
+        let formats = searches.filter(|search| self.all[*search].kind == SearchKind::Format);
+        formats
+            .map(|search| counts[search].tried - counts[search].succeeded)
+            .sum()
     }
 
     /// Returns the part of a run's counts that belongs to a step.
@@ -82,65 +91,54 @@ impl Tally<'_> {
     }
 }
 
-/// The name of a stage, and the kind and the goals of its searches.
-type Description = Option<(&'static str, SearchKind, Vec<String>)>;
-
-fn numbered(name: &str, at: usize, described: &[Description]) -> String {
-    let count = |steps: &[Description]| {
-        let names = steps.iter().flatten();
-        names.filter(|(other, ..)| *other == name).count()
-    };
-    match count(described) {
-        1 => format!("stage.{name}"),
-        all => format!("stage.{name} ({} of {all})", count(&described[..=at])),
-    }
-}
+/// The kind and the goals of a step's searches.
+type Description = Option<(SearchKind, Vec<String>)>;
 
 /// Returns the searches of a step, in the order in which it counts them.
 fn describe(step: &Step) -> Description {
-    let format = |name, goal: &str| Some((name, SearchKind::Format, vec![goal.to_owned()]));
-    let content = |name, goals| Some((name, SearchKind::Content, goals));
-    let one = |name, goal: &str| content(name, vec![goal.to_owned()]);
+    let format = |goal: &str| Some((SearchKind::Format, vec![goal.to_owned()]));
+    let content = |goals| Some((SearchKind::Content, goals));
+    let one = |goal: &str| content(vec![goal.to_owned()]);
     let value = |source: &str| format!("have the value {source:?}");
     let stage = match step {
-        Step::DockerAtOnce { .. } => return format("docker", "have Docker's format"),
-        Step::Select { .. } => return one("match", "match the selector"),
+        Step::DockerAtOnce { .. } => return format("have Docker's format"),
+        Step::Select { .. } => return one("match the selector"),
         Step::Do(stage) => stage,
     };
     match stage {
-        Stage::Cri(_) => format("cri", "have the format of CRI"),
-        Stage::Json(_) => format("json", "are JSON objects"),
-        Stage::Logfmt(_) => format("logfmt", "have one of the keys"),
-        Stage::Pattern(_) => format("pattern", "match the pattern"),
-        Stage::Regex(_) => format("regex", "match the expression"),
-        Stage::Drop(drop, _) if drop.reads_content() => one("drop", "meet the conditions"),
-        Stage::GeoIp(_) => one("geoip", "have an address that is in the database"),
-        Stage::LabelDrop(_) => one("label_drop", "have one of the labels"),
-        Stage::LabelKeep(_) => one("label_keep", "have one of the labels"),
-        Stage::Labels(mapping, _) => content("labels", mapping.sources().map(value).collect()),
-        Stage::Match(_) => one("match", "match the selector"),
-        Stage::MetadataDrop(_) => one("structured_metadata_drop", "have one of the names"),
+        Stage::Cri(_) => format("have the format of CRI"),
+        Stage::Json(_) => format("are JSON objects"),
+        Stage::Logfmt(_) => format("have one of the keys"),
+        Stage::Pattern(_) => format("match the pattern"),
+        Stage::Regex(_) => format("match the expression"),
+        Stage::Drop(drop, _) if drop.reads_content() => one("meet the conditions"),
+        Stage::GeoIp(_) => one("have an address that is in the database"),
+        Stage::LabelDrop(_) => one("have one of the labels"),
+        Stage::LabelKeep(_) => one("have one of the labels"),
+        Stage::Labels(mapping, _) => content(mapping.sources().map(value).collect()),
+        Stage::Match(_) => one("match the selector"),
+        Stage::MetadataDrop(_) => one("have one of the names"),
         Stage::Metrics(metrics) => {
             let goals = metrics.iter().map(|one| format!("count for {}", one.name));
-            content("metrics", goals.collect())
+            content(goals.collect())
         }
-        Stage::Multiline(_) => one("multiline", "match firstline"),
-        Stage::Output(source) => one("output", &value(source)),
-        Stage::Pack(pack) => content("pack", pack.labels.iter().map(|name| value(name)).collect()),
-        Stage::Replace(_) => one("replace", "match the expression"),
+        Stage::Multiline(_) => one("match firstline"),
+        Stage::Output(source) => one(&value(source)),
+        Stage::Pack(pack) => content(pack.labels.iter().map(|name| value(name)).collect()),
+        Stage::Replace(_) => one("match the expression"),
         Stage::StructuredMetadata(mapping) => {
             let mut goals: Vec<String> = mapping.sources().map(value).collect();
             if mapping.has_regex() {
                 goals.push("have a name that matches regex".to_owned());
             }
-            content("structured_metadata", goals)
+            content(goals)
         }
-        Stage::SplitJson(_) => one("split_json", "be a JSON array"),
-        Stage::Template(_) => one("template", "get a text from the template"),
-        Stage::Tenant(Tenant::Label(name)) => one("tenant", &format!("have the label {name:?}")),
-        Stage::Tenant(Tenant::Source(source)) => one("tenant", &value(source)),
-        Stage::Timestamp(stage) => one("timestamp", &value(&stage.source)),
-        Stage::Limit(_) => Some(("limit", SearchKind::Rate, vec!["pass".to_owned()])),
+        Stage::SplitJson(_) => one("be a JSON array"),
+        Stage::Template(_) => one("get a text from the template"),
+        Stage::Tenant(Tenant::Label(name)) => one(&format!("have the label {name:?}")),
+        Stage::Tenant(Tenant::Source(source)) => one(&value(source)),
+        Stage::Timestamp(stage) => one(&value(&stage.source)),
+        Stage::Limit(_) => Some((SearchKind::Rate, vec!["pass".to_owned()])),
         // These act on every line, or guard against lines that should never come.
         Stage::Decolorize
         | Stage::Drop(..)

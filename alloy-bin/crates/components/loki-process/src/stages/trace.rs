@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::line::Line;
-use super::pipeline::{DOCKER_STAGES, Step};
+use super::pipeline::Step;
 use super::{Outcome, Pipeline};
 use alloy_formats::telemetry::{Labels, LogEntry};
 
@@ -101,7 +101,7 @@ pub(crate) fn traces(pipeline: &Pipeline, seen: Vec<Seen>, outcome: &Outcome) ->
             outputs.entry(*from).or_insert(state);
         }
     }
-    let numbers = stage_numbers(pipeline);
+    let numbers = pipeline.census.of_steps();
     let mut traces = Vec::new();
     for (from, seen) in by_line {
         let mut stages: Vec<(usize, Effect)> = Vec::new();
@@ -130,19 +130,4 @@ pub(crate) fn traces(pipeline: &Pipeline, seen: Vec<Seen>, outcome: &Outcome) ->
         });
     }
     traces
-}
-
-/// Returns the number of the block for each step.
-fn stage_numbers(pipeline: &Pipeline) -> Vec<usize> {
-    let mut numbers = Vec::new();
-    let mut number = 0;
-    while let Some(step) = pipeline.steps.get(numbers.len()) {
-        let steps = match step {
-            Step::DockerAtOnce { .. } => 1 + DOCKER_STAGES,
-            Step::Do(_) | Step::Select { .. } => 1,
-        };
-        numbers.extend(std::iter::repeat_n(number, steps));
-        number += 1;
-    }
-    numbers
 }

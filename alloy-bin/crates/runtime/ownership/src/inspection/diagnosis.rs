@@ -28,8 +28,9 @@ const ANSWERS_MAX: usize = 64;
 const START_TIME: Duration = Duration::from_secs(5);
 /// The time for which a member may be alone, as it is while the only other one restarts.
 const ALONE_TIME: Duration = Duration::from_secs(15);
-/// The longest time for which the distribution of keys is reused. It takes milliseconds to calculate.
-const DISTRIBUTION_AGE: Duration = Duration::from_secs(60);
+/// The longest time for which the distribution of keys is reused: less than the 5 s between two refreshes of a page. It
+/// takes milliseconds to calculate.
+const DISTRIBUTION_AGE: Duration = Duration::from_secs(4);
 
 type Reporter = dyn Fn() -> Vec<u8> + Send + Sync;
 /// The view and the number of shared keys.
@@ -179,14 +180,14 @@ impl Ownership {
         if departure.is_some_and(|change| change.what == Change::MEMBER_LEFT) {
             return Some(Standing::LeftAlone);
         }
-        let failure = changes
-            .iter()
-            .rfind(|change| change.what == Change::JOIN_FAILED);
-        Some(Standing::CannotJoin(
-            failure
-                .map_or("no address answers", |change| &change.detail)
-                .to_owned(),
-        ))
+        let errors = peers.cluster.join_errors().into_iter();
+        let errors: Vec<String> = errors
+            .map(|(place, error)| format!("{place}: {error}"))
+            .collect();
+        Some(Standing::CannotJoin(match errors.is_empty() {
+            true => "no address answers".to_owned(),
+            false => errors.join("; "),
+        }))
     }
 
     /// Returns the components that wait for the saved states of members, each with these members.
@@ -258,7 +259,7 @@ impl Ownership {
     }
 
     /// Returns the current distribution of the shared keys. It is calculated again when the members or the number of
-    /// keys have changed, and otherwise once a minute.
+    /// keys have changed, and otherwise every few seconds.
     pub fn distribution(&self) -> Option<Arc<Simulation>> {
         let shared = self.shards().clustered();
         let keys = shared.iter().map(|core| core.lock().names.len()).sum();

@@ -11,9 +11,10 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
-use super::insight::Owned;
+use super::insight::{Filter, Owned};
 use crate::lock::lock;
 use crate::member::notes::Fact;
+use crate::member::sharing::Sharing;
 use crate::service::Ownership;
 
 /// The longest wait for the facts of a member. A page is shown without those that come later.
@@ -88,6 +89,32 @@ impl Ownership {
             KeyFacts { owned, fact }
         };
         list.into_iter().map(known).collect()
+    }
+
+    /// Returns the matching keys of the components that share nothing, with their facts. No other member knows them.
+    pub fn unshared(&self, filter: &Filter) -> Vec<KeyFacts> {
+        let mut all = Vec::new();
+        for core in self.shards().all() {
+            let component = &*core.component;
+            let is_wanted = filter
+                .component
+                .as_deref()
+                .is_none_or(|wanted| wanted == component);
+            if core.sharing != Sharing::Alone || !is_wanted {
+                continue;
+            }
+            let list = self.list(&Filter {
+                component: Some(component.to_owned()),
+                ..filter.clone()
+            });
+            let keys: Vec<String> = list.iter().map(|owned| owned.key.clone()).collect();
+            let mut facts = self.facts(component, &keys);
+            all.extend(list.into_iter().map(|owned| KeyFacts {
+                fact: facts.remove(&owned.key),
+                owned,
+            }));
+        }
+        all
     }
 
     /// Returns the facts that this node has recorded.

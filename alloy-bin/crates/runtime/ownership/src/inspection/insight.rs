@@ -9,6 +9,7 @@ use alloy_cluster::membership::PeerProblem;
 use alloy_cluster::{Handover, Member, Phase, View};
 use serde::Serialize;
 
+use crate::member::deaths::DeadMember;
 use crate::member::history::Change;
 use crate::member::shard::Core;
 use crate::member::sharing::Sharing;
@@ -92,10 +93,12 @@ pub struct Filter {
     pub search: Option<String>,
     /// Only keys with this hexadecimal key or this name. The `host:port` of a URL and the name of a file count as names.
     pub key: Option<String>,
+    /// Only these keys.
+    pub among: Option<BTreeSet<u64>>,
 }
 
 impl Filter {
-    fn takes(&self, component: &str, name: &str, status: &KeyStatus) -> bool {
+    fn takes(&self, name: &str, status: &KeyStatus) -> bool {
         let is_owner = |owner: &String| {
             status
                 .owner
@@ -106,10 +109,11 @@ impl Filter {
             key == name || key == short_name(name) || *key == hexadecimal(status.key)
         };
         let has = |search: &String| name.to_lowercase().contains(&search.to_lowercase());
-        self.component
-            .as_ref()
-            .is_none_or(|wanted| wanted == component)
-            && self.owner.as_ref().is_none_or(is_owner)
+        self.owner.as_ref().is_none_or(is_owner)
+            && self
+                .among
+                .as_ref()
+                .is_none_or(|keys| keys.contains(&status.key))
             && self.key.as_ref().is_none_or(is_key)
             && self.search.as_ref().is_none_or(has)
     }
@@ -160,6 +164,13 @@ impl Ownership {
                 && configuration_of(member) != mine,
         });
         peers.collect()
+    }
+
+    /// Returns the members that have died in the last hour, and have neither returned nor been replaced.
+    pub fn dead_members(&self) -> Vec<DeadMember> {
+        let (view, mut dead) = (self.member().view(), self.member().history().dead_members());
+        dead.retain(|dead| view.member(&dead.name.as_str().into()).is_none());
+        dead
     }
 
     /// Returns the faults between this node and others.
@@ -362,10 +373,17 @@ impl Ownership {
     /// are stored here, too, but are left out.
     fn each_key(&self, filter: &Filter, mut take: impl FnMut(&Core, &Handover, &str, &KeyStatus)) {
         for core in self.shards().all() {
+            if filter
+                .component
+                .as_deref()
+                .is_some_and(|wanted| wanted != &*core.component)
+            {
+                continue;
+            }
             let inner = core.lock();
             for status in inner.handover.statuses() {
                 if let Some(name) = inner.names.get(&status.key)
-                    && filter.takes(&core.component, name, &status)
+                    && filter.takes(name, &status)
                 {
                     take(&core, &inner.handover, name, &status);
                 }

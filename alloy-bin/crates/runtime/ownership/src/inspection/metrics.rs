@@ -1,5 +1,6 @@
 //! The cluster's metrics in `/metrics`. They have the same names as in Alloy where Alloy has them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -19,18 +20,6 @@ impl Collect for Ownership {
     fn collect(&self, page: &mut Page) {
         let view = self.member().view();
         let me = view.member(self.member().name());
-        for phase in [Phase::Joining, Phase::Active, Phase::Leaving] {
-            let state = state_name(phase);
-            // One series for each node, because Grafana's alerts count them.
-            let info = me.is_some_and(|me| me.phase == phase).then_some(1.0);
-            write_metrics! { page,
-                /// Members by state, this node included.
-                gauge("cluster_node_peers", state = state) =
-                    view.members().iter().filter(|member| member.phase == phase).count(),
-                /// This node's state.
-                gauge("cluster_node_info", state = state) = info,
-            }
-        }
         write_metrics! { page,
             /// Members that are alive.
             gauge("cluster_node_gossip_alive_peers") = view.members().len(),
@@ -42,6 +31,7 @@ impl Collect for Ownership {
             gauge("cluster_ready_for_traffic") = me.is_some_and(|me| me.phase == Phase::Active),
         }
         if let Some(peers) = self.member().network() {
+            self.members(page);
             network(page, &peers.cluster.stats());
             refused(page, &peers.cluster.refused());
             traffic(page, &peers.cluster.traffic());
@@ -95,6 +85,30 @@ const FAULTS: [&str; 8] = [
 ];
 
 impl Ownership {
+    /// Writes the metrics that only members of a cluster have. Alerts compare them between the agents of a job.
+    fn members(&self, page: &mut Page) {
+        let view = self.member().view();
+        let me = view.member(self.member().name());
+        for phase in [Phase::Joining, Phase::Active, Phase::Leaving] {
+            let state = state_name(phase);
+            // One series for each node, because Grafana's alerts count them.
+            let info = me.is_some_and(|me| me.phase == phase).then_some(1.0);
+            write_metrics! { page,
+                /// Members by state, this node included.
+                gauge("cluster_node_peers", state = state) =
+                    view.members().iter().filter(|member| member.phase == phase).count(),
+                /// This node's state.
+                gauge("cluster_node_info", state = state) = info,
+            }
+        }
+        let dead = self.dead_members().into_iter();
+        let dead: BTreeMap<String, u64> = dead.map(|dead| (dead.name, 1)).collect();
+        write_metrics! { page,
+            /// The value is 1 for each member that has died in the last hour, and has neither returned nor been replaced.
+            gauge("alloy_cluster_member_down", member) = dead,
+        }
+    }
+
     /// Returns the number of members whose configuration differs from this node's. Members that
     /// have not reported their configuration do not count.
     pub(crate) fn configuration_drift(&self) -> usize {

@@ -5,6 +5,7 @@
 //! | `insight.rs`, `survey.rs` | the members, the keys, their owners, and the reasons |
 //! | `facts.rs`, `costs.rs` | asks other members for the last activity and the cost of their keys |
 //! | `diagnosis.rs`, `key_faults.rs` | the reports of all members about their problems, and keys on which their owners do not work |
+//! | `views.rs` | asks other members for their parts of a page |
 //! | `simulation.rs` | which keys would move if members joined or left |
 //! | `metrics.rs` | the cluster's metrics |
 
@@ -16,3 +17,4 @@ pub(crate) mod key_faults;
 pub(crate) mod metrics;
 pub(crate) mod simulation;
 pub(crate) mod survey;
+pub(crate) mod views;

@@ -8,6 +8,7 @@ use alloy_cluster::ClusterEvent;
 use alloy_cluster::membership::ProblemKind;
 use serde::Serialize;
 
+use super::deaths::{DeadMember, Deaths};
 use crate::lock::lock;
 
 /// The number of changes that are kept.
@@ -32,7 +33,37 @@ impl Change {
     /// The text of `what` for a member that does not answer any more.
     pub const MEMBER_DOWN: &'static str = "a member is down";
     pub(crate) const MEMBER_LEFT: &'static str = "a member has left";
-    pub(crate) const JOIN_FAILED: &'static str = "cannot join; trying again";
+    const MEMBER_UP: &'static str = "a member is up";
+    const MEMBER_RESTARTED: &'static str = "a member has restarted";
+    const PHASE_CHANGED: &'static str = "a member's phase has changed";
+
+    /// Returns the change as one sentence, such as `c became active`.
+    pub fn sentence(&self) -> String {
+        let Change {
+            what,
+            member,
+            detail,
+            ..
+        } = self;
+        match *what {
+            Self::MEMBER_UP => format!("{member} joined from {detail}"),
+            Self::MEMBER_RESTARTED => format!("{member} restarted at {detail}"),
+            Self::MEMBER_LEFT => format!("{member} left"),
+            Self::MEMBER_DOWN => format!("{member} stopped answering at {detail}"),
+            Self::PHASE_CHANGED if detail == "active" => format!("{member} became active"),
+            Self::PHASE_CHANGED => format!("{member} began {detail}"),
+            _ => {
+                let mut sentence = (*what).to_owned();
+                if !member.is_empty() {
+                    sentence += &format!(" ({member})");
+                }
+                if !detail.is_empty() {
+                    sentence += &format!(": {detail}");
+                }
+                sentence
+            }
+        }
+    }
 
     /// Returns the time since the change.
     pub(crate) fn age(&self) -> Option<std::time::Duration> {
@@ -55,6 +86,7 @@ struct Changes {
     count: u64,
     /// The number of events of each of the kinds in [`kind`].
     kinds: BTreeMap<&'static str, u64>,
+    deaths: Deaths,
 }
 
 /// The kinds of events that Alloy counts, by their names there.
@@ -98,7 +130,14 @@ impl History {
         if let Some(kind) = kind(event) {
             *lock(&self.0).kinds.entry(kind).or_default() += 1;
         }
+        lock(&self.0)
+            .deaths
+            .handle_event(event, jiff::Timestamp::now());
         self.keep(change);
+    }
+
+    pub(crate) fn dead_members(&self) -> Vec<DeadMember> {
+        lock(&self.0).deaths.list(jiff::Timestamp::now())
     }
 
     /// Keeps a change without logging it.
@@ -137,19 +176,19 @@ fn change(event: &ClusterEvent) -> Change {
     match event {
         ClusterEvent::MemberUp(node) => new_change(
             "info",
-            "a member is up",
+            Change::MEMBER_UP,
             &node.name,
             node.address.to_string(),
         ),
         ClusterEvent::MemberReplaced(node) => new_change(
             "info",
-            "a member has restarted",
+            Change::MEMBER_RESTARTED,
             &node.name,
             node.address.to_string(),
         ),
         ClusterEvent::MemberPhase { name, phase } => new_change(
             "info",
-            "a member's phase has changed",
+            Change::PHASE_CHANGED,
             name,
             phase.as_str().to_owned(),
         ),
@@ -196,9 +235,11 @@ fn change(event: &ClusterEvent) -> Change {
                 problem.kind.as_str().to_owned(),
             )
         }
-        ClusterEvent::JoinFailed { address, reason } => {
-            of_this("warn", Change::JOIN_FAILED, format!("{address}: {reason}"))
-        }
+        ClusterEvent::JoinFailed { address, reason } => of_this(
+            "warn",
+            "cannot join; trying again",
+            format!("{address}: {reason}"),
+        ),
         ClusterEvent::Isolated { others, patience } => of_this(
             "warn",
             "no other member answers; this one keeps only its own targets and files for now",

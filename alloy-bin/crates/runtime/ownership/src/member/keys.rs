@@ -15,11 +15,13 @@
 use std::net::SocketAddr;
 use std::num::NonZeroU8;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use alloy_cluster::{Cluster, KeyRing};
+use alloy_cluster::KeyRing;
 use anyhow::{Context, bail};
 
+use super::local::LocalMember;
 use alloy_config::decode_text;
 use alloy_system::{Condition, Fault};
 
@@ -98,9 +100,17 @@ impl Keys {
 
     /// Passes new keys to the cluster whenever the file has changed. If the file is invalid, the
     /// old keys remain in use. `listen` is the address of the members' port.
-    pub(crate) async fn follow(self, cluster: &Cluster, listen: SocketAddr) {
+    pub(crate) async fn follow(self, member: &LocalMember, listen: SocketAddr) {
+        let Some(peers) = member.network() else {
+            return;
+        };
         let open_port = Condition::default();
-        open_port.set(&OPEN_PORT, opening(&self.text, listen));
+        let note_opening = |text: &str| {
+            let opening = opening(text, listen);
+            peers.is_closed.store(opening.is_none(), Ordering::Relaxed);
+            open_port.set(&OPEN_PORT, opening);
+        };
+        note_opening(&self.text);
         let Keys {
             path: Some(path),
             mut text,
@@ -130,9 +140,9 @@ impl Keys {
             };
             match now.and_then(|now| Ok((parse(&now)?.context("it has no key")?, now))) {
                 Ok((ring, now)) => {
-                    cluster.set_key_ring(Some(ring)).await;
+                    peers.cluster.set_key_ring(Some(ring)).await;
                     text = now;
-                    open_port.set(&OPEN_PORT, opening(&text, listen));
+                    note_opening(&text);
                     unusable.clear();
                     tracing::info!(file = %path.display(), "the cluster's keys have changed");
                 }

@@ -42,6 +42,8 @@ pub(crate) struct Peers {
     pub(crate) started: Instant,
     /// True if the volume was new then.
     pub(crate) is_newcomer: bool,
+    /// True while no other machine can join without a key.
+    pub(crate) is_closed: AtomicBool,
     /// The number of members that must exist before this node takes its share.
     pub(crate) wanted: usize,
     /// The longest time to wait for them, if a flag sets it.

@@ -10,10 +10,11 @@
 //! | `shards.rs`, `shard.rs`, `key_changes.rs` | the keys of each component, with those to start and to stop |
 //! | `sharing.rs`, `zone_labels.rs` | whether members divide these keys, and the labels that name the zone of a target |
 //! | `notes.rs`, `load.rs`, `finished_work.rs` | the last activity and the cost of each key |
-//! | `history.rs` | the latest changes in the cluster |
+//! | `history.rs`, `deaths.rs` | the latest changes in the cluster, and the members that have died |
 
 pub(crate) mod admission;
 pub(crate) mod alone;
+pub(crate) mod deaths;
 pub(crate) mod finished_work;
 pub(crate) mod flags;
 

@@ -25,6 +25,9 @@ pub struct Fact {
     /// The number of samples that a scrape brought; `None` for files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub samples: Option<u64>,
+    /// The number of samples that were left after sums and relabeling; `None` for files, and from older members.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub samples_sent: Option<u64>,
 }
 
 /// The recorded facts about a component's keys.

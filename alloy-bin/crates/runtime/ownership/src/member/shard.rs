@@ -71,7 +71,7 @@ pub type Answerer = dyn Fn(&[u8]) -> Vec<u8> + Send + Sync;
 /// Scrapes the target with a key once, without passing its samples on.
 pub type Preview = dyn Fn(u64) -> BoxFuture<'static, Result<Previewed, String>> + Send + Sync;
 
-/// The samples of a page, and the series that its component would send if that has sums.
+/// The samples of a page, and the series that would be sent if sums or later rules change them.
 pub type Previewed = (SampleBatch, Option<SampleBatch>);
 
 /// The keys of one component. When the shard is dropped, the agent stops managing these keys.

@@ -74,6 +74,7 @@ fn finished_work(slot: &mut TakenSlot<'_>) -> FinishedWork {
         samples: outcome.samples + slot.settings.own_series().len(),
         interval: slot.settings.interval,
         fact: Fact {
+            samples_sent: Some(outcome.samples_sent),
             last_ms: slot.slot_ms,
             error: outcome.error.take(),
             duration_ms: Some(outcome.duration.as_millis() as u64),

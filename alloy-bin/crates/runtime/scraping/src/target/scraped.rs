@@ -26,6 +26,8 @@ pub struct Outcome {
     pub duration: Duration,
     /// The number of samples on the page.
     pub samples: usize,
+    /// The number of samples that no rule has dropped on their way, with `up` and the like.
+    pub samples_sent: u64,
 }
 
 /// Gets the slots of a tick when their samples have been passed on.
@@ -111,6 +113,7 @@ impl Scraped {
                 error,
                 duration,
                 samples: counts.scraped,
+                samples_sent: 0,
             },
             is_refused: false,
             memory,
@@ -141,7 +144,10 @@ impl Scraped {
         let results = first.slot.target.receivers.offer_all(&batches).await;
         for ((scraped, batch), result) in all.iter_mut().zip(batches).zip(results) {
             match result {
-                Ok(()) => scraped.send_owed_markers(&batch).await,
+                Ok(arrived) => {
+                    scraped.outcome.samples_sent = arrived.min(batch.len() as u64);
+                    scraped.send_owed_markers(&batch).await;
+                }
                 Err(error) => scraped.note_refusal(&batch, &error),
             }
         }

@@ -2,9 +2,10 @@
 
 use serde::Serialize;
 
+use super::labelled::has_value;
 use crate::components::Components;
 use alloy_component::label;
-use alloy_config::Pairs;
+use alloy_config::{Pairs, ShownUrl};
 
 /// The most dropped targets in one answer.
 const DROPPED_MAX: usize = 100;
@@ -17,7 +18,7 @@ pub(super) struct Dropped {
     reason: String,
 }
 
-/// Returns the dropped targets with this URL, `host:port`, path or name of a file.
+/// Returns the dropped targets with this URL, `host:port`, path, name of a file, or value of a label.
 pub(super) fn find(components: &dyn Components, wanted: &str) -> Vec<Dropped> {
     let mut dropped = Vec::new();
     for (component, _) in components.dropped_targets() {
@@ -55,7 +56,11 @@ fn name_if_wanted(labels: &Pairs<'_>, wanted: &str) -> Option<String> {
     let label = |name: &str| label(labels, name);
     let address = label("__address__").filter(|address| Some(*address) == wanted_address);
     let is_wanted = |path: &&str| *path == wanted || path.rsplit('/').next() == Some(wanted);
-    address
-        .or(label("__path__").filter(is_wanted))
-        .map(str::to_owned)
+    if let Some(name) = address.or(label("__path__").filter(is_wanted)) {
+        return Some(name.to_owned());
+    }
+    let name = label("__address__")
+        .or(label("__path__"))
+        .unwrap_or("(no address)");
+    has_value(labels.iter().copied(), wanted).then(|| ShownUrl(name).to_string())
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::{Problem, Report, senders, targets_down};
+use super::{Problem, Report, causes, senders, targets_down};
 use crate::progress::{Progress, Unshared};
 use alloy_ownership::{Sharing, TargetCounts};
 use alloy_system::Severity::{Error, Warning};
@@ -228,10 +228,15 @@ impl Entry {
     fn into_finding(self) -> Finding {
         let Entry {
             mut problem,
-            texts,
+            mut texts,
             members,
         } = self;
-        if texts.len() > 1 {
+        if problem.is_cause {
+            texts = causes::join(texts);
+        }
+        if let Some(only) = texts.keys().next().filter(|_| texts.len() == 1) {
+            problem.detail.clone_from(only);
+        } else {
             let mut lines = Vec::new();
             for (text, having) in texts.iter().take(TEXTS_MAX) {
                 lines.push(match *having == members {

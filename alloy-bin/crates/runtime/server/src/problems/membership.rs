@@ -1,17 +1,15 @@
 //! The problems that concern this member's place in its cluster.
 
-use std::collections::BTreeMap;
-
 use jiff::{SignedDuration, Timestamp};
 
 use super::{Problem, page_of};
 use crate::Components;
-use alloy_ownership::{Change, KeyFault, KeyFaultKind, Ownership, Standing};
+use alloy_ownership::{DeadMember, KeyFault, KeyFaultKind, Ownership, Standing};
 use alloy_system::Severity::{self, Error, Notice, Warning};
 
-/// The time after which a member that is down is no longer listed. On Kubernetes, a pod that is
-/// replaced may come back under another name. Data that the member has left behind is a problem of its own.
-const DOWN_MEMBER_SHOWN: SignedDuration = SignedDuration::from_mins(5);
+/// The time after which a dead member is only a notice. The others do its work, and data that it has left behind is a
+/// problem of its own.
+const DEATH_ACUTE: SignedDuration = SignedDuration::from_mins(5);
 
 /// Returns the problems that follow from this member's view of the cluster.
 pub(super) fn list(ownership: &Ownership, components: &dyn Components) -> Vec<Problem> {
@@ -30,16 +28,8 @@ pub(super) fn list(ownership: &Ownership, components: &dyn Components) -> Vec<Pr
         ));
     }
     let peers = ownership.peers();
-    for (member, since) in members_down(&ownership.changes(), Timestamp::now()) {
-        if !peers.iter().any(|peer| peer.name == member) {
-            let advice = "The other members have its targets. Start it again unless it was removed on purpose.";
-            problems.push(Problem::new(
-                Error,
-                "Member down",
-                format!("{member}, since {since:.0}"),
-                advice,
-            ));
-        }
+    for dead in ownership.dead_members() {
+        problems.push(of_death(&dead, Timestamp::now()));
     }
     for fault in ownership.problems() {
         problems.push(if ownership.is_refused_stranger(&fault) {
@@ -222,21 +212,20 @@ fn title(kind: &str) -> &'static str {
     }
 }
 
-/// Returns the members whose last change is that they went down, with the time.
-fn members_down(changes: &[Change], now: Timestamp) -> BTreeMap<&str, Timestamp> {
-    let mut down = BTreeMap::new();
-    for change in changes.iter().filter(|change| !change.member.is_empty()) {
-        let time = change.time.parse::<Timestamp>();
-        match time.ok().filter(|_| change.what == Change::MEMBER_DOWN) {
-            Some(time) if now.duration_since(time) < DOWN_MEMBER_SHOWN => {
-                down.insert(change.member.as_str(), time);
-            }
-            _ => {
-                down.remove(change.member.as_str());
-            }
-        }
-    }
-    down
+fn of_death(DeadMember { name, since, .. }: &DeadMember, now: Timestamp) -> Problem {
+    let severity = if now.duration_since(*since) < DEATH_ACUTE {
+        Error
+    } else {
+        Notice
+    };
+    let advice =
+        "The other members have its targets. Start it again unless it was removed on purpose.";
+    Problem::new(
+        severity,
+        "Member down",
+        format!("{name}, since {since:.0}"),
+        advice,
+    )
 }
 
 #[cfg(test)]
@@ -244,21 +233,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_is_down_until_it_returns_or_for_five_minutes() {
-        let change = |time: &str, member: &str, what| Change {
-            time: time.to_owned(),
-            level: "warn",
-            what,
-            member: member.to_owned(),
-            detail: String::new(),
+    fn a_dead_member_is_an_error_for_five_minutes() {
+        let dead = DeadMember {
+            name: "a".to_owned(),
+            address: String::new(),
+            since: "2026-01-01T11:30:00Z".parse().unwrap(),
         };
-        let changes = [
-            change("2026-01-01T11:29:00.000Z", "a", Change::MEMBER_DOWN),
-            change("2026-01-01T11:30:00.000Z", "b", Change::MEMBER_DOWN),
-            change("2026-01-01T11:31:00.000Z", "c", Change::MEMBER_DOWN),
-            change("2026-01-01T11:32:00.000Z", "c", "a member is up"),
-        ];
-        let down = members_down(&changes, "2026-01-01T11:34:30Z".parse().unwrap());
-        assert_eq!(down.keys().collect::<Vec<_>>(), [&"b"]);
+        let at = |time: &str| of_death(&dead, time.parse().unwrap()).severity;
+        assert_eq!(at("2026-01-01T11:34:59Z"), "error");
+        assert_eq!(at("2026-01-01T11:35:00Z"), "notice");
     }
 }

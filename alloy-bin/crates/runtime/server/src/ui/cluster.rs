@@ -6,17 +6,19 @@ use axum::extract::State as Extract;
 use axum::response::Response;
 use maud::{Html, html};
 
-use super::super::problems;
+use super::super::problems::{self, UNHEALTHY};
 use super::super::routes::State;
-use super::drawing;
-use super::page::{framed, state_word, tile};
+use super::super::views;
+use super::page::{ago, framed, state_word, tile};
+use super::{drawing, trend};
 use alloy_ownership::{Stage, Status};
 
 /// The number of changes that are shown.
 const CHANGES_MAX: usize = 50;
 
 pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
-    let peers = state.ownership.peers();
+    let (findings, trends) = tokio::join!(problems::of_cluster(&state), views::trends(&state));
+    let (peers, dead) = (state.ownership.peers(), state.ownership.dead_members());
     let distribution = state.ownership.distribution();
     let (keys, shares) = distribution
         .as_ref()
@@ -33,7 +35,11 @@ pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
         .iter()
         .filter(|peer| peer.configuration_differs)
         .count();
-    let unhealthy = state.components.unhealthy().len();
+    let unhealthy = findings
+        .problems
+        .iter()
+        .filter(|finding| finding.problem.title == UNHEALTHY)
+        .count();
     let all = active
         .iter()
         .map(|peer| peer.weight)
@@ -67,25 +73,33 @@ pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
     let class = |is_bad: bool| if is_bad { "bad" } else { "" };
     let body = html! {
         ul .tiles {
-            (tile(&format!("{} of {}", active.len(), peers.len()), "members active", ""))
+            (tile(&format!("{} of {}", active.len(), peers.len() + dead.len()), "members active", class(!dead.is_empty())))
             (tile(&keys.to_string(), "shared targets and files", ""))
             (tile(&drift.to_string(), "members with another configuration", class(drift > 0)))
-            (tile(&unhealthy.to_string(), "components unhealthy here", class(unhealthy > 0)))
+            (tile(&unhealthy.to_string(), "components unhealthy", class(unhealthy > 0)))
         }
         h2 { "What is wrong now" }
-        (super::problems::of_cluster(&problems::of_cluster(&state).await))
+        (super::problems::of_cluster(&findings))
+        (trend::section(&trends))
         h2 { "Members" }
         div .scroll tabindex="0" role="region" aria-label="Members" {
-            table {
+            table #members {
                 thead { tr {
-                    th scope="col" { "Name" } th scope="col" { "Phase" } th scope="col" .number { "Targets and files" }
+                    th scope="col" { "Name" } th scope="col" { "Phase" } th scope="col" .number { "Shared targets and files" }
                     th scope="col" .number { "Samples/s" } th scope="col" .number { "Load (1 = even)" }
                     th scope="col" { "Zone" } th scope="col" .number { "Weight" } th scope="col" { "Address" }
                     th scope="col" { "Version" } th scope="col" { "Configuration" }
                 } }
                 tbody {
+                    @for member in &dead {
+                        tr data-key=(member.name) {
+                            td { (member.name) }
+                            td colspan="6" { (state_word("dead", "bad")) " " span .faint { "stopped answering " (ago(member.since.as_millisecond())) } }
+                            td .mono colspan="3" { (member.address) }
+                        }
+                    }
                     @for peer in &peers {
-                        tr {
+                        tr data-key=(peer.name) {
                             td { (peer.name) @if peer.is_self { " " span .faint { "(this one)" } } }
                             td { (state_word(peer.phase, if peer.phase == "active" { "good" } else { "warn" })) }
                             td .number { a href={ "/ownership?owner=" (alloy_http::escape(&peer.name)) } { (of(&peer.name)) } }
@@ -115,14 +129,12 @@ pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
         @else {
             div .scroll tabindex="0" role="region" aria-label="Changes" {
                 table {
-                    thead { tr { th scope="col" { "Time" } th scope="col" { "Event" } th scope="col" { "Member" } th scope="col" { "Details" } } }
+                    thead { tr { th scope="col" { "Time" } th scope="col" { "Event" } } }
                     tbody {
                         @for change in changes.iter().rev().take(CHANGES_MAX) {
-                            tr {
-                                td .mono { time datetime=(change.time) { (change.time.replace('T', " ")) } }
-                                td class=(match change.level { "error" => "bad", "warn" => "warn", _ => "" }) { (change.what) }
-                                td { (change.member) }
-                                td { (change.detail) }
+                            tr data-key=(change.time) {
+                                td .mono .short { time datetime=(change.time) { (change.time.replace('T', " ")) } }
+                                td .event .(match change.level { "error" => "bad", "warn" => "warn", _ => "" }) { (change.sentence()) }
                             }
                         }
                     }

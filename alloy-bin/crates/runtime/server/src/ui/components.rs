@@ -1,46 +1,60 @@
 //! The pages `/components` and `/configuration`: the running components with their health and arguments.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use axum::extract::{Path, Query, State as Extract};
+use axum::extract::State as Extract;
 use axum::response::Response;
 use maud::{Html, html};
-use serde::Deserialize;
 use serde_json::Value;
 
 use super::super::components::Component;
-use super::super::problems::of_cluster;
+use super::super::problems::{REFUSED, of_cluster, page_of};
 use super::super::routes::State;
-use super::drawing::path_of;
-use super::page::{framed, nothing, state_word};
-use super::{graph, problems, relabeled};
+use super::super::views::activity;
+use super::members::{self, names_of};
+use super::page::framed;
+use super::{graph, problems};
 
 /// The elements of a list that a page shows; the API returns all.
 const ELEMENTS_MAX: usize = 20;
 
 pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
+    let (findings, activities) =
+        tokio::join!(of_cluster(&state), activity::of_cluster(&state, None));
     let components = state.components.list();
-    let findings = of_cluster(&state).await;
-    let body = html! {
-        @if findings.members > 1 {
-            p .faint {
-                "Rates and health are those of " (state.ownership.me()) " alone. The table has the problems of all "
-                (findings.members) " members, and " a href="/delivery" { "Delivery" } " has their totals."
-            }
+    let own: BTreeSet<String> = components.iter().map(Component::id).collect();
+    let all = activities
+        .of
+        .values()
+        .flat_map(|member| member.components.keys());
+    let elsewhere: BTreeSet<&String> = all.filter(|id| !own.contains(*id)).collect();
+    let start = |id: &str| {
+        html! {
+            td .name { (link(id)) }
+            td { (problems::health(&findings, id, None)) }
+            td { (problems::titles_of(&findings, id)) }
         }
-        (graph::graph(&components, &state.components.accounts()))
+    };
+    let body = html! {
+        (graph::graph(&components, &activities, &findings))
+        (members::gaps("The rates", &activities.gaps))
         h2 { "All components" }
         div .scroll tabindex="0" role="region" aria-label="Components" {
             table {
                 thead { tr { th scope="col" { "Component" } th scope="col" { "Health" } th scope="col" { "Problems" } th scope="col" { "Depends on" } th scope="col" { "Defined at" } } }
                 tbody {
                     @for component in &components {
-                        tr {
-                            td .name { (link(&component.id())) }
-                            td { (health(component)) }
-                            td { (problems::titles_of(&findings, &component.id())) }
+                        tr data-key=(component.id()) {
+                            (start(&component.id()))
                             td { @for id in &component.references_to { (link(id)) br; } }
                             td .mono .faint { (component.position) }
+                        }
+                    }
+                    @for id in elsewhere {
+                        tr data-key=(id) {
+                            (start(id))
+                            td .faint colspan="2" { "only on " (names_of(&activities.running(id).map(|(name, _)| name).collect::<Vec<_>>())) }
                         }
                     }
                 }
@@ -52,6 +66,7 @@ pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
 
 /// Shows all running components as a configuration.
 pub(super) async fn configuration(Extract(state): Extract<Arc<State>>) -> Response {
+    let findings = of_cluster(&state).await;
     let components = state.components.list();
     let all = components
         .iter()
@@ -63,6 +78,7 @@ pub(super) async fn configuration(Extract(state): Extract<Arc<State>>) -> Respon
             ))
         });
     let body = html! {
+        (problems::list(&findings, |finding| [REFUSED, "Rollout refused", "Configurations differ"].contains(&&*finding.problem.title)))
         p .faint { "These components run on this agent. Expressions are evaluated, secrets are hidden, and long lists are cut." }
         pre .mono tabindex="0" {
             @for (component, arguments) in all {
@@ -74,62 +90,11 @@ pub(super) async fn configuration(Extract(state): Extract<Arc<State>>) -> Respon
     framed(&state, "/configuration", "Configuration", &body)
 }
 
-/// The query of a component's page.
-#[derive(Deserialize, Default)]
-pub(super) struct Which {
-    #[serde(default)]
-    search: String,
+pub(super) fn link(id: &str) -> Html {
+    html! { a .mono href=(page_of(id)) { (id) } }
 }
 
-pub(super) async fn details(
-    Extract(state): Extract<Arc<State>>,
-    Path(id): Path<String>,
-    Query(which): Query<Which>,
-) -> Response {
-    let Some(details) = state.components.details(&id) else {
-        return nothing(
-            &state,
-            "/components",
-            "There is no such component. A reload may have removed it.",
-        );
-    };
-    let component = &details.component;
-    let account = state
-        .components
-        .accounts()
-        .into_iter()
-        .find(|account| **account.id() == *id);
-    let body = html! {
-        (problems::of_accounts(&account))
-        dl {
-            dt { "Health" } dd { (health(component)) }
-            dt { "Defined at" } dd .mono { (component.position) }
-            dt { "Depends on" } dd { @for id in &component.references_to { (link(id)) " " } }
-            dt { "Referred to by" } dd { @for id in &component.referenced_by { (link(id)) " " } }
-        }
-        p { a href={ "/debug/" (path_of(&id)) } { "Live debugging" } }
-        @if let Some(account) = &account { (problems::balance(account)) }
-        (relabeled::list(&state, &id, &which.search))
-        h2 { "Arguments" }
-        (listing(&details.arguments))
-        h2 { "Exports" }
-        (listing(&details.exports))
-    };
-    framed(&state, "/components", &id, &body)
-}
-
-fn link(id: &str) -> Html {
-    html! { a .mono href={ "/component/" (path_of(id)) } { (id) } }
-}
-
-fn health(component: &Component) -> Html {
-    match &component.trouble {
-        Some(trouble) => html! { (state_word("unhealthy", "bad")) br; span .faint { (trouble) } },
-        None => state_word("healthy", "good"),
-    }
-}
-
-fn listing(arguments: &[Value]) -> Html {
+pub(super) fn listing(arguments: &[Value]) -> Html {
     html! { @if arguments.is_empty() { p .faint { "none" } } @else { pre .mono tabindex="0" { (lines(arguments, 0)) } } }
 }
 

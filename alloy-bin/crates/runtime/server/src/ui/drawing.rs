@@ -40,22 +40,25 @@ pub(super) fn path_of(id: &str) -> String {
     id.split('/').map(escape).collect::<Vec<_>>().join("/")
 }
 
-/// Draws a value over time, the newest point at the right.
-pub(super) fn line(points: &[f64], description: &str) -> Html {
-    const HEIGHT: f64 = 36.0;
+/// Draws a value over time, the newest point at the right. The drawing has room for `slots` points, and for values up to `top`.
+pub(super) fn line(points: &[f64], slots: usize, top: f64, description: &str) -> Html {
+    const HEIGHT: f64 = 40.0;
     const LENGTH: f64 = 240.0;
-    let most = points.iter().copied().fold(1.0, f64::max);
-    let step = LENGTH / (points.len().max(2) - 1) as f64;
-    let place = |(index, value): (usize, &f64)| {
-        format!(
-            "{:.1},{:.1}",
-            index as f64 * step,
-            HEIGHT - 2.0 - value / most * (HEIGHT - 4.0)
-        )
+    let step = LENGTH / (slots - 1) as f64;
+    let place = |(age, value): (usize, &f64)| {
+        let y = HEIGHT - 1.0 - value / top.max(f64::MIN_POSITIVE) * (HEIGHT - 3.0);
+        format!("{:.1},{y:.1}", LENGTH - age as f64 * step)
     };
-    let points: Vec<String> = points.iter().enumerate().map(place).collect();
+    let points: Vec<String> = points
+        .iter()
+        .rev()
+        .take(slots)
+        .enumerate()
+        .map(place)
+        .collect();
     html! {
-        svg viewBox={ "0 0 " (LENGTH) " " (HEIGHT) } width=(LENGTH) height=(HEIGHT) role="img" aria-label=(description) {
+        svg .trend viewBox={ "0 0 " (LENGTH) " " (HEIGHT) } preserveAspectRatio="none" role="img" aria-label=(description) {
+            line .axis x1="0" x2=(LENGTH) y1=(HEIGHT - 1.0) y2=(HEIGHT - 1.0) {}
             polyline .lag points=(points.join(" ")) {}
         }
     }

@@ -1,4 +1,4 @@
-//! The page `/delivery`: the deliveries of all members, and this member's data on disk for each endpoint.
+//! The page `/delivery`: the deliveries of all members, and their data on disk for each endpoint.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,98 +7,41 @@ use axum::extract::State as Extract;
 use axum::response::Response;
 use maud::{Html, html};
 
-use super::super::problems::{self, page_of};
+use super::super::problems::{self, Finding, page_of};
 use super::super::routes::State;
-use super::page::{ago, bytes, duration, framed};
-use super::{drawing, page::state_word};
+use super::super::views::wals::{self, Wal, Wals};
+use super::super::views::{self, Answers};
+use super::members::{self, on_member};
+use super::page::{ago, bytes, duration, framed, state_word};
+use super::{drawing, trend};
 use crate::progress::Progress;
-use alloy_system::Flow;
+
+/// The points of a WAL's drawing: one for each minute of an hour.
+const MINUTES: usize = 60;
 
 pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
-    let members = problems::of_cluster(&state).await.progress;
-    let metrics = state.metrics();
-    let column =
-        |name: &str| -> BTreeMap<String, f64> { metrics.series(name).into_iter().collect() };
-    let [records, seconds, disk, limit, dropped, damaged] = [
-        "alloy_wal_lag_records",
-        "alloy_wal_lag_seconds",
-        "alloy_wal_disk_bytes",
-        "alloy_wal_limit_bytes",
-        "alloy_wal_dropped_records_total",
-        "alloy_wal_damaged_records_total",
-    ]
-    .map(column);
-    let of = |column: &BTreeMap<String, f64>, labels: &str| {
-        column.get(labels).copied().unwrap_or_default()
-    };
-    let (refusals, unowned) = (
-        column("alloy_endpoint_refuses"),
-        column("alloy_wal_unowned_records"),
+    let (findings, trends, wals) = tokio::join!(
+        problems::of_cluster(&state),
+        views::trends(&state),
+        wals::of_cluster(&state)
     );
-    let refused = column("alloy_wal_refused_items_total");
-    let rejected: Vec<_> = REJECTED
-        .iter()
-        .flat_map(|name| metrics.series(name))
+    let sinks: Vec<_> = findings
+        .progress
+        .values()
+        .flat_map(|member| &member.sinks)
         .collect();
-    let logs = metrics.series("alloy_wal_lag_bytes");
-    let problems = state
-        .components
-        .unhealthy()
-        .into_iter()
-        .chain(state.components.delayed());
-    let problems: Vec<_> = problems
-        .filter(|(id, _)| {
-            logs.iter()
-                .any(|(labels, _)| labels.contains(&format!("component_id={id:?}")))
-        })
-        .collect();
-    let mut sinks = state.components.accounts();
-    sinks.retain(|account| matches!(account.flow(), Flow::Stores | Flow::FiltersAndStores));
+    let is_of_sink = |finding: &Finding| {
+        sinks
+            .iter()
+            .any(|sink| finding.problem.component.as_ref() == Some(&sink.component))
+    };
     let body = html! {
-        (super::problems::of_accounts(&sinks))
-        @if logs.is_empty() { p .faint { "No component sends data to an endpoint." } }
-        @if !problems.is_empty() {
-            ul .problems { @for (id, problem) in &problems { li { span .mono { (id) } ": " span .text { (problem) } } } }
-        }
-        @if !logs.is_empty() { (deliveries(&members)) }
-        @for (labels, _) in &logs {
-            @let (used, most) = (of(&disk, labels), of(&limit, labels));
-            h2 { "On this member: " span .mono { (label_values(labels)) } }
-            dl {
-                @if let Some(reason) = refusal(&refusals, labels) {
-                    dt { "Endpoint" } dd { (state_word(reason, "bad")) }
-                }
-                dt { "Undelivered" } dd { (of(&records, labels)) " records" span .faint { " (a record is one scrape, or one batch of lines or spans)" } }
-                dt { "Oldest undelivered" } dd { (duration(of(&seconds, labels) as u64)) }
-                dt { "On disk" } dd { (bytes(used)) " of " (bytes(most)) @if most > 0.0 { " (" (format!("{:.1}", used * 100.0 / most)) " %)" } }
-                dt { "Refused (no room in the WAL)" } dd { (count(of(&refused, labels), "samples or lines")) }
-                dt { "Rejected by the endpoint" } dd {
-                    @let reasons = reasons(&rejected, labels);
-                    @if reasons.is_empty() { "nothing" }
-                    @for (reason, items) in reasons { (state_word(&format!("{items} samples or lines"), "bad")) " (" (reason) ") " }
-                }
-                dt { "Dropped (too old)" } dd { (count(of(&dropped, labels), "records")) }
-                dt { "Damaged" } dd { (count(of(&damaged, labels), "records")) }
-                dt { "Last hour" } dd {
-                    @let points = state.lag.of(labels);
-                    @let most = points.iter().copied().fold(0.0, f64::max);
-                    @if points.len() > 1 {
-                        (drawing::line(&points, &format!("Records not delivered, at most {most}")))
-                        span .faint { "at most " (most) " records not delivered" }
-                    } @else { span .faint { "no data yet" } }
-                }
-            }
-        }
-        @if !unowned.is_empty() {
-            h2 { "Write-ahead logs without an endpoint" }
-            p { "Their data is not sent. The agent's log says for each how to deliver or remove it." }
-            dl {
-                @for (labels, records) in &unowned {
-                    dt .mono { (label_values(labels)) } dd { (state_word(&format!("{records} records"), "bad")) }
-                }
-            }
-        }
-        p { a href="/metrics" { "All metrics" } }
+        (super::problems::list(&findings, is_of_sink))
+        (trend::section(&trends))
+        @if sinks.is_empty() { p .faint { "No component sends data to an endpoint." } }
+        @else { (deliveries(&findings.progress)) (on_disk(&wals)) }
+        (unowned(&wals))
+        p { a href="/metrics" { "All metrics of this member" } }
     };
     framed(&state, "/delivery", "Delivery", &body)
 }
@@ -120,9 +63,9 @@ fn deliveries(members: &BTreeMap<String, Progress>) -> Html {
                 } }
                 tbody {
                     @for (sink, name) in rows {
-                        tr {
+                        tr data-key={ (sink.component) " " (name) } {
                             td .name { a .mono href=(page_of(&sink.component)) { (sink.component) } }
-                            td { (name) }
+                            td { a href=(on_member(&page_of(&sink.component), name)) { (name) } }
                             td .number { (sink.delivered) }
                             td .number { (sink.waiting) }
                             td .number { span .bad[sink.lost > 0] { (sink.lost) } }
@@ -135,90 +78,58 @@ fn deliveries(members: &BTreeMap<String, Progress>) -> Html {
     }
 }
 
-/// The metrics that count what endpoints have rejected for its content, by reason.
-const REJECTED: [&str; 3] = [
-    "alloy_remote_write_samples_rejected_total",
-    "alloy_loki_write_rejected_entries_total",
-    "alloy_otelcol_exporter_rejected_items_total",
-];
-
-fn count(number: f64, unit: &str) -> Html {
-    html! { @if number > 0.0 { (state_word(&format!("{number} {unit}"), "bad")) } @else { "nothing" } }
-}
-
-/// Returns what the endpoint of the log with these labels has rejected, by reason.
-fn reasons<'a>(rejected: &'a [(String, f64)], labels: &str) -> Vec<(&'a str, f64)> {
-    let start = format!("{},reason=\"", labels.trim_end_matches('}'));
-    let reason = |(labels, items): &'a (String, f64)| {
-        Some((labels.strip_prefix(&start)?.strip_suffix("\"}")?, *items))
-            .filter(|(_, items)| *items > 0.0)
-    };
-    rejected.iter().filter_map(reason).collect()
-}
-
-/// Returns the reason if the endpoint of the log with these labels refuses all data.
-fn refusal(refusals: &BTreeMap<String, f64>, labels: &str) -> Option<&'static str> {
-    const REASONS: [(&str, &str); 3] = [
-        ("credentials", "refuses the credentials"),
-        ("url", "takes no data at this URL"),
-        ("request", "refuses every request"),
-    ];
-    let open = labels.trim_end_matches('}');
-    let is_so = |reason: &str| {
-        refusals
-            .get(&format!("{open},reason=\"{reason}\"}}"))
-            .is_some_and(|value| *value > 0.0)
-    };
-    REASONS
-        .iter()
-        .find(|(reason, _)| is_so(reason))
-        .map(|(_, words)| *words)
-}
-
-/// Formats `{a="b",c="d"}` as `b, d`.
-fn label_values(labels: &str) -> String {
-    let values: Vec<&str> = labels
-        .split('"')
-        .skip(1)
-        .step_by(2)
-        .filter(|value| !matches!(*value, "" | "/"))
-        .collect();
-    values.join(", ")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_endpoint_that_refuses_everything_is_found_by_the_labels_of_its_log() {
-        let refusals = BTreeMap::from([
-            (r#"{url="a",reason="credentials"}"#.to_owned(), 0.0),
-            (r#"{url="a",reason="url"}"#.to_owned(), 1.0),
-        ]);
-        assert_eq!(
-            refusal(&refusals, r#"{url="a"}"#),
-            Some("takes no data at this URL")
-        );
-        assert_eq!(refusal(&refusals, r#"{url="b"}"#), None);
+/// Renders the WAL of each endpoint on each member.
+fn on_disk(wals: &Answers<Wals>) -> Html {
+    let mut rows: Vec<(&Wal, &String)> = Vec::new();
+    for (name, member) in &wals.of {
+        rows.extend(member.with_endpoint.iter().map(|wal| (wal, name)));
     }
-
-    #[test]
-    fn rejected_items_are_found_by_the_labels_of_the_log() {
-        let rejected = [
-            ("{url=\"a\",reason=\"too_large\"}", 2.0),
-            ("{url=\"a\",reason=\"other\"}", 0.0),
-            ("{url=\"b\",reason=\"other\"}", 1.0),
-        ]
-        .map(|(labels, items)| (labels.to_owned(), items));
-        assert_eq!(reasons(&rejected, "{url=\"a\"}"), [("too_large", 2.0)]);
+    rows.sort_by_key(|(wal, _)| &wal.name);
+    html! {
+        h2 { "Write-ahead logs" }
+        div .scroll tabindex="0" role="region" aria-label="Write-ahead logs" {
+            table #wals {
+                thead { tr {
+                    th scope="col" { "Endpoint" } th scope="col" { "Member" } th scope="col" .number { "Undelivered records" }
+                    th scope="col" .number { "Oldest" } th scope="col" { "On disk" } th scope="col" { "Records in the last hour" }
+                    th scope="col" { "Refusals and losses" }
+                } }
+                tbody {
+                    @for (wal, name) in rows {
+                        @let most = wal.last_hour.iter().copied().fold(0.0, f64::max);
+                        tr data-key={ (wal.name) " " (name) } {
+                            td .name .mono { (wal.name) }
+                            td { (name) }
+                            td .number { (wal.records) }
+                            td .number .short { (duration(wal.oldest_s as u64)) }
+                            td .short {
+                                (bytes(wal.disk_bytes)) " of " (bytes(wal.limit_bytes))
+                                @if wal.limit_bytes > 0.0 { (format!(" ({:.1} %)", wal.disk_bytes * 100.0 / wal.limit_bytes)) }
+                            }
+                            td { (drawing::line(&wal.last_hour, MINUTES, most, &format!("At most {most} undelivered records"))) }
+                            td { @if wal.faults.is_empty() { "none" } @for fault in &wal.faults { (state_word(fault, "bad")) br; } }
+                        }
+                    }
+                }
+            }
+        }
+        p .faint { "A record is one scrape, or one batch of lines or spans." }
+        (members::gaps("The logs", &wals.gaps))
     }
+}
 
-    #[test]
-    fn a_log_is_told_of_by_its_labels() {
-        assert_eq!(
-            label_values(r#"{component_id="a.b",component_path="/",url="http://x/y"}"#),
-            "a.b, http://x/y"
-        );
+fn unowned(wals: &Answers<Wals>) -> Html {
+    html! {
+        @if wals.of.values().any(|member| !member.unowned.is_empty()) {
+            h2 { "Write-ahead logs without an endpoint" }
+            p { "Their data is not sent. The log of each member says how to deliver or remove it." }
+            dl {
+                @for (name, member) in &wals.of {
+                    @for (wal, records) in &member.unowned {
+                        dt .mono { (wal) } dd { (state_word(&format!("{records} records"), "bad")) " on " (name) }
+                    }
+                }
+            }
+        }
     }
 }

@@ -10,13 +10,13 @@ use maud::{Html, html};
 use serde::Deserialize;
 
 use super::super::routes::State;
+use super::super::views::keys::{self, UNKNOWN_HERE, Wanted};
+use super::members::{self, on_member};
 use super::page::{ago, duration, framed, nothing, state_word};
+use super::paging::Paging;
 use super::targets::{labels_of, milliseconds};
 use alloy_http::escape;
-use alloy_ownership::{Fact, Filter, KeyFacts};
-
-/// The rows that are loaded at a time. The browser loads more when the user scrolls near the end.
-const ROWS: usize = 100;
+use alloy_ownership::{Fact, Filter, KeyFacts, Owned};
 
 /// The query of the page. A form sends empty texts for fields that are not set.
 #[derive(Deserialize, Default)]
@@ -29,6 +29,8 @@ pub(super) struct Which {
     search: String,
     #[serde(default)]
     offset: usize,
+    #[serde(default)]
+    rows: usize,
 }
 
 impl Which {
@@ -43,11 +45,11 @@ impl Which {
             component,
             owner,
             search,
-            key: None,
+            ..Filter::default()
         }
     }
 
-    fn link(&self, offset: usize) -> String {
+    fn address(&self) -> String {
         let Which {
             component,
             owner,
@@ -55,7 +57,7 @@ impl Which {
             ..
         } = self;
         let [component, owner, search] = [component, owner, search].map(|text| escape(text));
-        format!("/ownership?component={component}&owner={owner}&search={search}&offset={offset}")
+        format!("/ownership?component={component}&owner={owner}&search={search}")
     }
 }
 
@@ -63,12 +65,28 @@ pub(super) async fn page(
     Extract(state): Extract<Arc<State>>,
     Query(which): Query<Which>,
 ) -> Response {
-    let list = state.ownership.list(&which.filter());
+    let (filter, paging) = (which.filter(), Paging::new(which.offset, which.rows));
+    let wanted = Wanted {
+        component: filter.component.clone(),
+        search: filter.search.clone(),
+        ..Wanted::default()
+    };
+    let others = keys::of_others(&state, wanted, filter.owner.as_deref()).await;
+    let mut sharing: BTreeSet<String> = state.ownership.components().into_iter().collect();
+    sharing.extend(
+        others
+            .keys
+            .iter()
+            .map(|(known, _)| known.owned.component.clone()),
+    );
+    let own = state.ownership.list(&filter).into_iter();
+    let mut list: Vec<KeyFacts> = own.map(|owned| KeyFacts { owned, fact: None }).collect();
+    list.extend(others.keys.into_iter().map(|(known, _)| known));
+    list.sort_by(|a, b| {
+        (&a.owned.component, &a.owned.name).cmp(&(&b.owned.component, &b.owned.name))
+    });
     let total = list.len();
-    let rows: Vec<_> = list.into_iter().skip(which.offset).take(ROWS).collect();
-    let end = which.offset + rows.len();
-    let rows = state.ownership.know(rows).await;
-    let sharing: BTreeSet<String> = state.ownership.components().into_iter().collect();
+    let rows = with_facts(&state, paging.cut(list).collect()).await;
     let peers = state.ownership.peers();
     let body = html! {
         form method="get" action="/ownership" role="search" {
@@ -77,7 +95,9 @@ pub(super) async fn page(
             label { "Owner" select name="owner" { (choices(&which.owner, peers.iter().map(|peer| &peer.name))) } }
             button type="submit" { "Show" }
         }
-        p { (total) " targets and files" @if end < total { ", the first " (end) " here" } }
+        p { (total) " targets and files" }
+        (omissions(others.left_out))
+        (members::gaps("The unshared targets and files", &others.gaps))
         div .scroll tabindex="0" role="region" aria-label="Targets and files" {
             table {
                 thead { tr {
@@ -87,9 +107,39 @@ pub(super) async fn page(
                 tbody #rows { @for known in &rows { (row(known)) } }
             }
         }
-        @if end < total { p { a #more href=(which.link(end)) { "the next of " (total) } } }
+        (paging.more(&which.address(), total))
     };
     framed(&state, "/ownership", "Ownership", &body)
+}
+
+/// Adds the facts of the keys that this member knows. The others have theirs already.
+async fn with_facts(state: &State, mut rows: Vec<KeyFacts>) -> Vec<KeyFacts> {
+    let own: Vec<&mut KeyFacts> = rows
+        .iter_mut()
+        .filter(|row| row.owned.here != UNKNOWN_HERE)
+        .collect();
+    let known = state
+        .ownership
+        .know(own.iter().map(|row| row.owned.clone()).collect())
+        .await;
+    for (row, known) in own.into_iter().zip(known) {
+        *row = known;
+    }
+    rows
+}
+
+/// Returns the address of the page of a target or a file.
+pub(super) fn address_of(owned: &Owned) -> String {
+    let path = format!("/ownership/{}", escape(&owned.key));
+    match &owned.owner {
+        Some(owner) if owned.here == UNKNOWN_HERE => on_member(&path, owner),
+        _ => path,
+    }
+}
+
+/// Renders the number of keys that other members have left out of their answers.
+pub(super) fn omissions(left_out: usize) -> Html {
+    html! { @if left_out > 0 { p .warn { "Other members have " (left_out) " more that are not counted here. A search finds them." } } }
 }
 
 fn choices<'a>(chosen: &str, all: impl Iterator<Item = &'a String>) -> Html {
@@ -103,8 +153,8 @@ fn choices<'a>(chosen: &str, all: impl Iterator<Item = &'a String>) -> Html {
 
 fn row(KeyFacts { owned, fact }: &KeyFacts) -> Html {
     html! {
-        tr {
-            td .name { a href={ "/ownership/" (owned.key) } { (owned.name) } }
+        tr data-key={ (owned.component) (address_of(owned)) } {
+            td .name { a href=(address_of(owned)) { (owned.name) } }
             td { (owned.owner.as_deref().unwrap_or("nobody"))
                 @if let Some(lender) = &owned.stands_in_for { " " span .warn { "for " (lender) } } }
             td { (health(owned.here, fact.as_ref())) }
@@ -139,10 +189,21 @@ fn activity(here: &str) -> &'static str {
     }
 }
 
+/// The query of the page of one key.
+#[derive(Deserialize)]
+pub(super) struct Whose {
+    /// The member that has the key without sharing it.
+    member: Option<String>,
+}
+
 pub(super) async fn explained(
     Extract(state): Extract<Arc<State>>,
     Path(key): Path<String>,
+    Query(Whose { member }): Query<Whose>,
 ) -> Response {
+    if let Some(member) = member.filter(|member| *member != state.ownership.me()) {
+        return of_other_member(&state, key, &member).await;
+    }
     let filter = Filter {
         key: Some(key.clone()),
         ..Filter::default()
@@ -165,23 +226,9 @@ pub(super) async fn explained(
         )
         .await;
     let body = html! {
-        @for (explained, KeyFacts { owned, fact }) in explanations.iter().zip(&known) {
-            h2 { (owned.name) }
-            dl {
-                dt { "Component" } dd .mono { (owned.component) }
-                dt { "Key" } dd { span .mono { (owned.key) } span .faint { " (a hash of its labels, which decides the owner)" } }
-                dt { "Owner" } dd { (owned.owner.as_deref().unwrap_or("nobody")) }
-                dt { "Health" } dd { (health(owned.here, fact.as_ref())) }
-                @if let Some(fact) = fact {
-                    dt { "Last activity" } dd { (ago(fact.last_ms)) }
-                    @if let (Some(duration), Some(samples)) = (fact.duration_ms, fact.samples) {
-                        dt { "Last scrape" } dd { (samples) " samples in " (milliseconds(duration)) }
-                    }
-                    dt { "Owned for" } dd { (duration(fact.seconds)) }
-                }
-                @if let Some(labels) = state.ownership.labels(owned) { dt { "Labels" } dd .mono { (labels_of(&labels)) } }
-                dt { "This member" } dd { (activity(owned.here)) }
-            }
+        @for (explained, known) in explanations.iter().zip(&known) {
+            @let owned = &known.owned;
+            (described(known, state.ownership.labels(owned).as_deref()))
             (super::relabeled::of_target(&state, owned))
             h2 { "Why " (owned.owner.as_deref().unwrap_or("nobody")) " owns it" }
             ul { @for reason in &explained.because { li { (reason) } } }
@@ -201,4 +248,53 @@ pub(super) async fn explained(
         }
     };
     framed(&state, "/ownership", "Target or file", &body)
+}
+
+async fn of_other_member(state: &State, key: String, member: &str) -> Response {
+    let wanted = Wanted {
+        key: Some(key),
+        ..Wanted::default()
+    };
+    let found = keys::of_others(state, wanted, Some(member)).await;
+    if found.keys.is_empty() && found.gaps.is_empty() {
+        return nothing(
+            state,
+            "/ownership",
+            "No such member has that key. One of them may be gone since.",
+        );
+    }
+    let body = html! {
+        (members::gaps("The unshared targets and files", &found.gaps))
+        @for (known, labels) in &found.keys {
+            (described(known, Some(&labels[..]).filter(|labels| !labels.is_empty())))
+            p { "Its component shares nothing, so " (member) " works on it. The same page on that member also shows its rules." }
+        }
+    };
+    framed(
+        state,
+        "/ownership",
+        &format!("Target or file on {member}"),
+        &body,
+    )
+}
+
+fn described(KeyFacts { owned, fact }: &KeyFacts, labels: Option<&[(String, String)]>) -> Html {
+    html! {
+        h2 { (owned.name) }
+        dl {
+            dt { "Component" } dd .mono { (owned.component) }
+            dt { "Key" } dd { span .mono { (owned.key) } span .faint { " (a hash of its labels, which decides the owner)" } }
+            dt { "Owner" } dd { (owned.owner.as_deref().unwrap_or("nobody")) }
+            dt { "Health" } dd { (health(owned.here, fact.as_ref())) }
+            @if let Some(fact) = fact {
+                dt { "Last activity" } dd { (ago(fact.last_ms)) }
+                @if let (Some(duration), Some(samples)) = (fact.duration_ms, fact.samples) {
+                    dt { "Last scrape" } dd { (samples) " samples in " (milliseconds(duration)) }
+                }
+                dt { "Owned for" } dd { (duration(fact.seconds)) }
+            }
+            @if let Some(labels) = labels { dt { "Labels" } dd .mono { (labels_of(labels)) } }
+            dt { "This member" } dd { (activity(owned.here)) }
+        }
+    }
 }

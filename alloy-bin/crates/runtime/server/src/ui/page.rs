@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use axum::Router;
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
 use maud::{DOCTYPE, Html, html};
 
 use super::super::routes::State;
-use super::{cluster, components, logs, ownership, series, tail, targets};
+use super::{cluster, component, components, logs, ownership, series, tail, targets};
 
 /// The content security policy: browsers load everything from this server only, and no other site
 /// can embed the pages.
@@ -34,7 +34,7 @@ pub(crate) fn routes() -> Router<Arc<State>> {
         .route("/ownership/{key}", get(ownership::explained))
         .route("/components", get(components::page))
         .route("/configuration", get(components::configuration))
-        .route("/component/{*id}", get(components::details))
+        .route("/component/{*id}", get(component::page))
         .route("/debug/{*id}", get(tail::page))
         .route("/delivery", get(logs::page))
         // The addresses of Alloy's pages.
@@ -47,7 +47,7 @@ pub(crate) fn routes() -> Router<Arc<State>> {
             "/remotecfg",
             get(async || Redirect::permanent("/components")),
         )
-        .route("/remotecfg/component/{*id}", get(components::details))
+        .route("/remotecfg/component/{*id}", get(component::page))
         .route("/clustering", get(async || Redirect::permanent("/")))
         .route(
             "/ui/style.css",
@@ -63,7 +63,8 @@ fn asset(kind: &'static str, text: &'static str) -> Response {
     (
         [
             (header::CONTENT_TYPE, kind),
-            (header::CACHE_CONTROL, "max-age=300"),
+            // After an upgrade, an old script would not fit the new pages.
+            (header::CACHE_CONTROL, "no-cache"),
         ],
         text,
     )
@@ -72,14 +73,30 @@ fn asset(kind: &'static str, text: &'static str) -> Response {
 
 /// Renders a page; `path` is its entry in the menu.
 pub(super) fn framed(state: &State, path: &str, title: &str, body: &Html) -> Response {
-    let me = state.ownership.me();
+    let body = html! { (body) p .faint #version { "Version " (env!("CARGO_PKG_VERSION")) } };
+    frame(Some(&state.ownership.me()), path, title, &body)
+}
+
+/// Answers a path that no route has. The page tells nothing about the agent, because a password may protect only other paths.
+pub(crate) async fn unknown_path(headers: HeaderMap) -> Response {
+    let accepted = headers
+        .get(header::ACCEPT)
+        .and_then(|kinds| kinds.to_str().ok());
+    if !accepted.is_some_and(|kinds| kinds.contains("text/html")) {
+        return StatusCode::NOT_FOUND.into_response();
+    }
+    let body = html! { p { "There is no page at this address. Begin at the " a href="/" { "overview" } "." } };
+    (StatusCode::NOT_FOUND, frame(None, "", "Not found", &body)).into_response()
+}
+
+fn frame(me: Option<&str>, path: &str, title: &str, body: &Html) -> Response {
     let page = html! {
         (DOCTYPE)
         html lang="en" {
             head {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
-                title { (title) " - " (me) " - alloy" }
+                title { (title) @if let Some(me) = me { " - " (me) } " - alloy" }
                 link rel="icon" href="data:,";
                 link rel="stylesheet" href="/ui/style.css";
                 script src="/ui/script.js" defer {}
@@ -87,19 +104,18 @@ pub(super) fn framed(state: &State, path: &str, title: &str, body: &Html) -> Res
             body {
                 a .skip href="#main" { "Skip to the content" }
                 header {
-                    strong { "alloy " span .faint { "on " (me) } }
+                    strong { "alloy " @if let Some(me) = me { span .faint { "on " (me) } } }
                     nav aria-label="Pages" {
                         @for (place, name) in PAGES {
                             @if place == path { a href=(place) aria-current="page" { (name) } }
                             @else { a href=(place) { (name) } }
                         }
                     }
-                    span .live #live role="status" { "as of now" }
+                    span .live #live role="status" { "as of " (jiff::Timestamp::now().strftime("%T UTC")) }
                 }
                 main #main tabindex="-1" {
                     h1 { (title) }
                     (body)
-                    p .faint { "Version " (env!("CARGO_PKG_VERSION")) }
                 }
             }
         }
@@ -153,6 +169,18 @@ pub(super) fn ago(moment_ms: i64) -> String {
     )
 }
 
+/// Formats a rate: `0.2/s`, `35/s`, `1.5k/s`.
+pub(super) fn per_second(rate: f64) -> String {
+    match rate {
+        ..0.005 => "0/s".to_owned(),
+        ..1.0 => format!("{rate:.2}/s"),
+        ..10.0 => format!("{rate:.1}/s"),
+        ..1e3 => format!("{rate:.0}/s"),
+        ..1e6 => format!("{:.1}k/s", rate / 1e3),
+        _ => format!("{:.1}M/s", rate / 1e6),
+    }
+}
+
 /// Formats a size: `17 B`, `1.5 MiB`.
 pub(super) fn bytes(bytes: f64) -> String {
     let mut size = bytes;
@@ -175,6 +203,10 @@ mod tests {
 
     #[test]
     fn numbers_are_short() {
+        assert_eq!(
+            [0.0, 0.02, 35.2, 1500.0].map(per_second),
+            ["0/s", "0.02/s", "35/s", "1.5k/s"]
+        );
         assert_eq!(
             [
                 duration(119),

@@ -1,18 +1,23 @@
 //! The effect of each rule on targets: a part of `/component/ID`, and of the page of a target.
 
 use maud::{Html, html};
+use twox_hash::XxHash3_64;
 
 use super::super::problems::page_of;
 use super::super::routes::State;
 use super::super::targets::{matches, words_of};
 use super::page::state_word;
-use alloy_component::long_work;
+use super::stages;
+use alloy_component::{SharedTarget, StageCounts, long_work};
 use alloy_config::{Pairs, ShownUrl, shown_label};
+use alloy_http::escape;
 use alloy_ownership::Owned;
-use alloy_relabel::{Explained, LabelSet, Labels, Rules, Step};
+use alloy_relabel::{Drops, Explained, LabelSet, Labels, RuleCounts, Rules, Step};
 
 /// The most targets that are shown; the search finds the others.
 const ROWS: usize = 100;
+/// The most dropped targets of one component that a search on `/targets` shows.
+const FOUND_MAX: usize = 10;
 
 /// Renders the targets of the component that match the search, the dropped ones first. Renders
 /// nothing for a component that does not relabel targets.
@@ -20,23 +25,11 @@ pub(super) fn list(state: &State, id: &str, search: &str) -> Html {
     let Some((targets, rules)) = state.components.relabeled(id) else {
         return Html::default();
     };
-    let words = words_of(search);
-    let (mut dropped, mut kept) = (Vec::new(), Vec::new());
-    long_work(|| {
-        for target in &targets {
-            target.read(|pairs| {
-                if !matches(&words, "", pairs.iter().copied()) {
-                    return;
-                }
-                let mut labels = LabelSet::new(pairs.iter().copied());
-                if rules.apply(&mut labels) && !labels.into_pairs().is_empty() {
-                    kept.push(target);
-                } else {
-                    dropped.push(target);
-                }
-            });
-        }
-    });
+    let Sorted {
+        dropped,
+        kept,
+        counts,
+    } = sort(&targets, &rules, search);
     let count = dropped.len() + kept.len();
     let rows = dropped
         .iter()
@@ -51,7 +44,70 @@ pub(super) fn list(state: &State, id: &str, search: &str) -> Html {
         }
         p { (count) " targets, " (dropped.len()) " dropped"
             @if count > ROWS { "; the first " (ROWS) " are shown" } }
-        @for labels in rows { (row(&labels, &rules.explain(&labels))) }
+        @if !rules.is_empty() { (stages::table(&StageCounts::of_rules(&rules, &counts))) }
+        div #relabeled { @for labels in rows { (row(&labels, &rules.explain(&labels))) } }
+    }
+}
+
+/// Renders the number of targets that each component drops. With a search, it lists the dropped targets that match.
+pub(super) fn dropped(state: &State, search: &str) -> Html {
+    let matching = |id: &str| {
+        let (targets, rules) = state.components.relabeled(id)?;
+        let dropped = sort(&targets, &rules, search).dropped;
+        let rows = dropped
+            .iter()
+            .take(FOUND_MAX)
+            .map(|target| target.target().0);
+        Some(html! {
+            @if !dropped.is_empty() {
+                p { a href={ (page_of(id)) "?search=" (escape(search)) } { (dropped.len()) " dropped by " span .mono { (id) } } }
+                @for labels in rows { (row(&labels, &rules.explain(&labels))) }
+            }
+        })
+    };
+    html! {
+        div #dropped {
+            @for (id, count) in state.components.dropped_targets() {
+                @if search.trim().is_empty() { p { a href=(page_of(&id)) { (count) " dropped by " span .mono { (id) } } } }
+                @else { (matching(&id).unwrap_or_default()) }
+            }
+        }
+    }
+}
+
+/// The targets that match a search, by what the rules do with them.
+struct Sorted<'a> {
+    dropped: Vec<&'a SharedTarget>,
+    kept: Vec<&'a SharedTarget>,
+    counts: RuleCounts,
+}
+
+fn sort<'a>(targets: &'a [SharedTarget], rules: &Rules, search: &str) -> Sorted<'a> {
+    let words = words_of(search);
+    let (mut dropped, mut kept, mut drops) = (Vec::new(), Vec::new(), Drops::default());
+    long_work(|| {
+        for target in targets {
+            target.read(|pairs| {
+                if !matches(&words, "", pairs.iter().copied()) {
+                    return;
+                }
+                let mut labels = LabelSet::new(pairs.iter().copied());
+                let rule = match rules.try_apply(&mut labels) {
+                    Err(rule) => rule,
+                    Ok(()) if labels.into_pairs().is_empty() => rules.len(),
+                    Ok(()) => return kept.push(target),
+                };
+                drops.add(rule, 1);
+                dropped.push(target);
+            });
+        }
+    });
+    let counts = RuleCounts::new(rules);
+    counts.add(dropped.len() + kept.len(), &drops);
+    Sorted {
+        dropped,
+        kept,
+        counts,
     }
 }
 
@@ -111,7 +167,7 @@ fn row(labels: &Labels, Explained { steps, result }: &Explained) -> Html {
         .get("__address__")
         .map_or("(no address)", String::as_str);
     html! {
-        details {
+        details data-key=(XxHash3_64::oneshot(pairs(labels).as_bytes())) {
             summary {
                 span .mono { (ShownUrl(name)) } " "
                 @match steps.last() {

@@ -35,10 +35,10 @@ pub(super) async fn page(
         p {
             (found.series) " series in the " (found.counted) " largest of " (found.matching) " targets"
             @if !search.is_empty() { " with " span .mono { (search) } } "."
-            @if let Some(sent) = found.series_sent { " With the blocks " code { "aggregate" } ", they send " (sent) "." }
+            @if let Some(sent) = found.series_sent { " After sums and relabeling, they send " (sent) "." }
             " A sum without " span .mono { (without) } " would leave " (found.series_without) "."
         }
-        p .faint { "This member has scraped them once for this page, in the last minute. Rules in later components are not applied." }
+        p .faint { "This member has scraped them once for this page, in the last minute. It leaves out targets that only other members know. A series counts as sent if it reaches an endpoint of remote write." }
         form method="get" {
             input type="hidden" name="search" value=(search);
             label { "Sum without " input type="search" name="without" value=(without); }
@@ -52,22 +52,22 @@ pub(super) async fn page(
 }
 
 fn metrics(found: &Largest) -> Html {
-    let has_sums = found.series_sent.is_some();
+    let is_reduced = found.series_sent.is_some();
     html! {
         h2 { "Metrics" }
         div .scroll tabindex="0" role="region" aria-label="Metrics" {
             table {
                 thead { tr {
                     th scope="col" { "Metric" }
-                    th scope="col" .number { "Series" }
+                    th scope="col" .number { "Scraped" }
                     th scope="col" .number { "Without these labels" }
-                    @if has_sums { th scope="col" .number { "Sent" } }
+                    @if is_reduced { th scope="col" .number { "Sent" } }
                 } }
-                tbody { @for metric in &found.metrics { tr {
+                tbody { @for metric in &found.metrics { tr data-key=(metric.name) {
                     td .name .mono { (metric.name) }
                     td .number { (metric.series) }
                     td .number { (metric.without) }
-                    @if has_sums { td .number { (metric.sent) } }
+                    @if is_reduced { td .number { (metric.sent) } }
                 } } }
             }
         }
@@ -80,7 +80,7 @@ fn table(name: &str, counted: &str, rows: &[(String, usize)]) -> Html {
         div .scroll tabindex="0" role="region" aria-label={ (name) "s" } {
             table {
                 thead { tr { th scope="col" { (name) } th scope="col" .number { (counted) } } }
-                tbody { @for (name, count) in rows { tr { td .name .mono { (name) } td .number { (count) } } } }
+                tbody { @for (name, count) in rows { tr data-key=(name) { td .name .mono { (name) } td .number { (count) } } } }
             }
         }
     }

@@ -8,16 +8,16 @@ use axum::response::Response;
 use maud::{Html, html};
 use serde::Deserialize;
 
-use super::super::problems::page_of;
 use super::super::routes::State;
-use super::super::targets::{Counts, Health, Order, Target, list};
+use super::super::targets::{Counts, Health, Order, Target, Targets, of_cluster};
+use super::ownership::{address_of, omissions};
 use super::page::{ago, duration, framed, state_word, tile};
+use super::paging::Paging;
+use super::{members, relabeled};
 use alloy_config::shown_label;
 use alloy_http::escape;
 use alloy_ownership::KeyFacts;
 
-/// The rows that are loaded at a time. The browser loads more when the user scrolls near the end.
-const ROWS: usize = 100;
 /// The most jobs that are shown.
 const JOBS_MAX: usize = 20;
 
@@ -32,12 +32,14 @@ pub(super) struct Which {
     sort: String,
     #[serde(default)]
     offset: usize,
+    #[serde(default)]
+    rows: usize,
 }
 
 impl Which {
-    fn link(&self, offset: usize) -> String {
+    fn address(&self) -> String {
         format!(
-            "/targets?search={}&health={}&sort={}&offset={offset}",
+            "/targets?search={}&health={}&sort={}",
             escape(&self.search),
             escape(&self.health),
             escape(&self.sort)
@@ -49,7 +51,11 @@ pub(super) async fn page(
     Extract(state): Extract<Arc<State>>,
     Query(which): Query<Which>,
 ) -> Response {
-    let mut targets = list(&state, &which.search).await;
+    let Targets {
+        list: mut targets,
+        left_out,
+        gaps,
+    } = of_cluster(&state, &which.search).await;
     let counts = Counts::of(&targets);
     if !which.health.is_empty() {
         targets.retain(|target| target.health.word() == which.health);
@@ -59,8 +65,7 @@ pub(super) async fn page(
         "duration" => Order::Duration.sort(&mut targets),
         _ => {}
     }
-    let (total, end) = (targets.len(), (which.offset + ROWS).min(targets.len()));
-    let rows = targets.iter().skip(which.offset).take(ROWS);
+    let (total, paging) = (targets.len(), Paging::new(which.offset, which.rows));
     let class = |count: usize, class: &'static str| if count > 0 { class } else { "" };
     let body = html! {
         ul .tiles {
@@ -68,9 +73,8 @@ pub(super) async fn page(
             (tile(&counts.down.to_string(), "down", class(counts.down, "bad")))
             (tile(&counts.unknown.to_string(), "unknown", class(counts.unknown, "warn")))
         }
-        @for (id, count) in state.components.dropped_targets() {
-            p { a href=(page_of(&id)) { (count) " dropped by " span .mono { (id) } } }
-        }
+        (omissions(left_out))
+        (members::gaps("The unshared targets", &gaps))
         form method="get" action="/targets" role="search" {
             label { "Search" input type="search" name="search" value=(which.search) placeholder="job=node, or part of a URL"; }
             label { "Health" select name="health" {
@@ -85,9 +89,11 @@ pub(super) async fn page(
             } }
             button type="submit" { "Show" }
         }
+        (relabeled::dropped(&state, &which.search))
         @if total == 0 { p .faint { "No target matches." } }
         @else {
             (jobs(&targets))
+            p .faint { "The numbers are samples of the last scrapes. Those that are sent include " code { "up" } " and " code { "scrape_*" } ". They lack sums, and what " code { "prometheus.relabel" } " drops." }
             h2 { "Targets" }
             div .scroll tabindex="0" role="region" aria-label="Targets" {
                 table {
@@ -96,16 +102,16 @@ pub(super) async fn page(
                         th scope="col" { "Last scrape" } th scope="col" .number { "Duration" } th scope="col" .number { "Samples" }
                         th scope="col" { "Owner" }
                     } }
-                    tbody #rows { @for target in rows { (row(target)) } }
+                    tbody #rows { @for target in paging.cut(&targets) { (row(target)) } }
                 }
             }
         }
-        @if end < total { p { a #more href=(which.link(end)) { "More targets (" (total) " in all)" } } }
+        (paging.more(&which.address(), total))
     };
     framed(&state, "/targets", "Targets", &body)
 }
 
-/// Returns the place of a job in the list: those that are wholly down, then by targets that are down, then by samples.
+/// Returns the place of a job in the list: those that are wholly down, then by targets that are down, then by sent samples.
 fn place(counts: &Counts, samples: u64) -> impl Ord + use<> {
     let is_wholly_down = counts.down > 0 && counts.up == 0;
     std::cmp::Reverse((is_wholly_down, counts.down, samples))
@@ -124,7 +130,7 @@ fn jobs(targets: &[Target]) -> Html {
     }
     let mut jobs = Vec::new();
     for (job, targets) in by_job {
-        let samples: u64 = targets.iter().map(|target| target.samples()).sum();
+        let samples: u64 = targets.iter().map(|target| target.samples_sent()).sum();
         jobs.push((samples, job, targets));
     }
     jobs.sort_by_cached_key(|(samples, _, targets)| {
@@ -133,18 +139,19 @@ fn jobs(targets: &[Target]) -> Html {
     html! {
         h2 { "Jobs" @if jobs.len() > JOBS_MAX { " (" (JOBS_MAX) " of " (jobs.len()) ": those that fail, then the largest)" } }
         div .scroll tabindex="0" role="region" aria-label="Jobs" {
-            table {
+            table #jobs {
                 thead { tr {
                     th scope="col" { "Job" } th scope="col" .number { "Targets" } th scope="col" .number { "Down" }
-                    th scope="col" .number { "Samples" } th scope="col" { "Series" }
+                    th scope="col" .number { "Scraped" } th scope="col" .number { "Sent" } th scope="col" { "Series" }
                 } }
                 tbody {
                     @for (samples, job, targets) in jobs.iter().take(JOBS_MAX) {
                         @let search = escape(&format!("job=\"{job}\""));
-                        tr {
+                        tr data-key=(job) {
                             td .name { a href={ "/targets?sort=samples&search=" (search) } { (job) } }
                             td .number { (targets.len()) }
                             td .number { (Counts::of(targets.iter().copied()).down) }
+                            td .number { (targets.iter().map(|target| target.samples()).sum::<u64>()) }
                             td .number { (samples) }
                             td { a href={ "/targets/series?search=" (search) } { "Largest metrics and labels" } }
                         }
@@ -164,10 +171,10 @@ fn row(
 ) -> Html {
     let fact = fact.as_ref();
     html! {
-        tr {
+        tr data-key={ (owned.component) (address_of(owned)) } {
             td { (shown(*health)) }
             td .name {
-                a href={ "/ownership/" (owned.key) } { (owned.name) }
+                a href=(address_of(owned)) { (owned.name) }
                 @if let Some(error) = fact.and_then(|fact| fact.error.as_ref()) { br; span .bad { (error) } }
             }
             td .labels .mono { (labels_of(labels)) }
