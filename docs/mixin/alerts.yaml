@@ -3,8 +3,17 @@
 groups:
   - name: alloy-cluster
     rules:
+      # Half of the members have to say so, because one that is cut off takes all others for dead.
+      - alert: AlloyMemberDown
+        expr: count by (job, member) (alloy_cluster_member_down) >= on (job) group_left count by (job) (cluster_node_info) / 2
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "The member {{ $labels.member }} of {{ $labels.job }} has stopped answering without leaving the cluster."
+          description: The other members have its targets and files. Data that it had not delivered may wait on its volume.
+      # The last values of a removed agent may stay in the store. They count only for as long as its departure holds the alert back.
       - alert: AlloyMembersDisagree
-        expr: count by (job) (count_values by (job) ("members", cluster_node_gossip_alive_peers)) > 1
+        expr: count by (job) (count_values by (job) ("members", sum without (state) (last_over_time(cluster_node_peers[3m])))) > 1 unless on (job) changes(cluster_node_gossip_received_events_total[3m]) > 0
         for: 2m
         labels: { severity: warning }
         annotations:
@@ -22,12 +31,12 @@ groups:
             A change has not reached all of them, or some have refused it. Where it was refused, `alloy_config_last_load_successful` is 0 and
             the agent's log has the reason. Targets that only some agents discover may not be scraped.
       - alert: AlloyNotTakingShare
-        expr: cluster_ready_for_traffic == 0
+        expr: cluster_ready_for_traffic == 0 unless on (job, instance) cluster_node_info{state="terminating"}
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} runs, but takes no targets or files."
-          description: It waits for more members (--cluster.wait-for-size), is stopping, or another agent has the same name.
+          description: It waits for more members (--cluster.wait-for-size), or another agent has the same name.
       - alert: AlloyKeysUnclaimed
         expr: sum by (job, component_id) (alloy_ownership_unclaimed) > 0
         for: 5m
@@ -140,6 +149,14 @@ groups:
           description: Writes or syncs have failed, and were repeated successfully in new files. Check the volume.
   - name: alloy-agent
     rules:
+      # An agent that was removed on purpose is no target any more, and has no `up`.
+      - alert: AlloyAgentDown
+        expr: up == 0 and on (job, instance) last_over_time(alloy_build_info[1d])
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "The agent {{ $labels.instance }} of {{ $labels.job }} does not answer."
+          description: It has crashed, cannot start, or cannot be reached. Nobody collects what only this agent has, such as the logs of its node.
       - alert: AlloyConfigurationRefused
         expr: alloy_config_last_load_successful == 0
         for: 5m

@@ -4,7 +4,7 @@
 import json
 import re
 
-from lib import FOLDER, ROOT, Agent, fail, main, run, say, start
+from lib import FOLDER, ROOT, Agent, fail, main, run, say, start, wait_until
 
 MIXIN = ROOT / "docs/mixin"
 OURS = re.compile(
@@ -57,10 +57,37 @@ otelcol.exporter.otlphttp "a" {{ client {{ endpoint = "http://127.0.0.1:1" }} }}
 """,
     "--cluster.enabled=true",
 )
+DYING = Agent(
+    "dying",
+    "",
+    "--cluster.enabled",
+    "--cluster.node-name=dying",
+    f"--cluster.join-addresses=127.0.0.1:{ONE.port}",
+)
+SINGLE = Agent("single", "")
+# One place to join cannot be read, and nobody answers at the other.
+LONELY = Agent(
+    "lonely", "", "--cluster.enabled", f"--cluster.join-addresses=file+{FOLDER}/missing,127.0.0.1:1"
+)
 
 
 def test() -> None:
-    start(ONE)
+    start(ONE, SINGLE, LONELY)
+    # Alerts compare these between the agents of a job.
+    for metric in ("cluster_node_info", "cluster_node_peers"):
+        if (ONE.total(metric), SINGLE.total(metric)) != (1, 0):
+            fail(f"a member must have {metric}, and an agent without a cluster must not")
+    errors = re.compile(
+        r"127.0.0.1:1: nobody has answered yet; file\+\S+missing: [^;]*No such file"
+    )
+    wait_until(
+        "each place to join has its error",
+        lambda: errors.search(LONELY.get("/api/v0/cluster/problems")),
+    )
+    start(DYING)
+    wait_until("they meet", lambda: ONE.total("cluster_node_peers") == 2)
+    DYING.kill()
+    wait_until("one is dead", lambda: ONE.total("alloy_cluster_member_down", '"dying"') == 1)
     complaints = run(
         "sh", "-c", "promtool check metrics 2>&1 || true", text=ONE.get("/metrics")
     ).splitlines()
