@@ -5,30 +5,20 @@ The browser is CHROMIUM or Debian's, the checker of accessibility is npm's axe-c
 """
 
 import json
-import os
 import pathlib
 import re
 import time
 import urllib.request
 
-from lib.tools import node_modules, restart_with
+from lib.tools import restart_with
 
 restart_with("browser-driver", ["playwright==1.66.1"])
 
 from lib import FOLDER, OPTIONS, cluster, fail, main, members_agree, say, start
+from lib.browser import fetch_browser, judge, launch
 from playwright.sync_api import Browser, Page, expect, sync_playwright
 
 TARGETS, PATIENCE_MS = 5000, 120_000
-CHROMIUM, AXE = os.environ.get("CHROMIUM", "/usr/bin/chromium"), ["axe-core@4.14.2"]
-ARGUMENTS = [
-    "--no-sandbox",
-    "--disable-gpu",
-    "--disable-quic",
-    "--no-first-run",
-    "--disable-background-networking",
-    "--disable-component-update",
-    "--disable-sync",
-]
 # Each page is looked at in both.
 SIZES = {"phone": (390, 844, "dark"), "desk": (1440, 900, "light")}
 PAGES = [
@@ -86,7 +76,7 @@ def test() -> None:
     members_agree(AGENTS)
     expect.set_options(PATIENCE_MS)
     with sync_playwright() as driver:
-        browser = driver.chromium.launch(executable_path=CHROMIUM, args=ARGUMENTS)
+        browser = launch(driver)
         for size in SIZES:
             look(browser, size)
         say("all pages were looked at, dark on a phone and light on a desk")
@@ -119,39 +109,15 @@ def look(browser: Browser, size: str) -> None:
         page.goto(f"http://127.0.0.1:{ANNA.port}{path}")
         if "never-shown" in page.content():
             fail(f"{path} has a secret")
-        judge(page, size, path)
+        judge(page, f"{path} on a {size}")
+        if OPTIONS.screenshots:
+            page.screenshot(
+                path=pathlib.Path(OPTIONS.screenshots, f"{size}{path.replace('/', '_')}.png"),
+                full_page=path not in ("/ownership", "/targets"),
+            )
     if errors:
         fail(f"errors in the browser ({size}): {errors}")
     page.close()
-
-
-def judge(page: Page, size: str, name: str) -> None:
-    """What a page looks like, whatever is on it."""
-    if (
-        wide := page.evaluate(
-            "document.documentElement.scrollWidth - document.documentElement.clientWidth"
-        )
-    ) > 0:
-        fail(f"{name} is {wide} px too wide for a {size}")
-    # The page's own policy forbids scripts from elsewhere, and this one is: it is run beside the page's.
-    page.evaluate(
-        (
-            pathlib.Path(str(node_modules("axe", AXE))) / "node_modules/axe-core/axe.min.js"
-        ).read_text()
-        + "; 0"
-    )
-    found = page.evaluate("axe.run()")["violations"]
-    if serious := [
-        f"{one['help']}: {one['nodes'][0]['html']}"
-        for one in found
-        if one["impact"] in ("serious", "critical")
-    ]:
-        fail(f"{name} is not accessible on a {size}: {serious}")
-    if OPTIONS.screenshots:
-        page.screenshot(
-            path=pathlib.Path(OPTIONS.screenshots, f"{size}{name.replace('/', '_')}.png"),
-            full_page=name not in ("/ownership", "/targets"),
-        )
 
 
 def search(page: Page, text: str) -> None:
@@ -260,7 +226,9 @@ def see_death(browser: Browser) -> None:
     def share(name: str) -> float:
         return (
             int(
-                page.locator("tbody tr", has_text=name).first.locator("td.number a").text_content()
+                page.locator("#members tr", has_text=name)
+                .first.locator("td.number a")
+                .text_content()
                 or 0
             )
             / TARGETS
@@ -269,17 +237,16 @@ def see_death(browser: Browser) -> None:
     if abs(share("bert") - 1 / 3) > 0.05:
         fail(f"bert has a share of {share('bert')}")
     BERT.kill()
-    expect(page.locator("main")).to_contain_text("a member is down")
-    expect(page.locator(".tiles b").first).to_have_text("2 of 2")
+    expect(page.locator("main")).to_contain_text("bert stopped answering")
+    expect(page.locator(".tiles b").first).to_have_text("2 of 3")
     if abs(share("anna") - 1 / 2) > 0.05 or not page.evaluate("globalThis.isSamePage"):
         fail(f"anna has a share of {share('anna')}, or the page was loaded anew")
 
 
-def fetch() -> str:
-    if not os.access(CHROMIUM, os.X_OK):
-        return f"there is no browser at {CHROMIUM}"
-    return "" if node_modules("axe", AXE) else "there is no npm"
-
-
 if __name__ == "__main__":
-    main(test, "OK: the pages show what is there, and change with it.", fetch=fetch, screenshots="")
+    main(
+        test,
+        "OK: the pages show what is there, and change with it.",
+        fetch=fetch_browser,
+        screenshots="",
+    )

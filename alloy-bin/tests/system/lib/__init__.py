@@ -7,6 +7,7 @@
 | `received.py` | lines and samples that agents write to a test |
 | `servers.py` | HTTP servers of a test, certificates |
 | `pages.py` | pages of metrics, and how two of them differ |
+| `browser.py` | Chromium, and the checks that hold for each page |
 | `otlp.py` | messages of OTLP |
 | `embedded.py` | examples that are built outside the checkout |
 | `podman.py` | the command of Podman |
