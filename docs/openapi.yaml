@@ -79,7 +79,7 @@ paths:
         - { name: component, in: query, description: Only keys of this component., schema: { type: string } }
         - { name: owner, in: query, description: Only keys of this owner., schema: { type: string } }
         - { name: search, in: query, description: Only names that contain this text., schema: { type: string } }
-        - { name: key, in: query, description: "A name, host:port, the name of a file, or a key in hexadecimal. The response then explains its owner.", schema: { type: string } }
+        - { name: key, in: query, description: "A name, host:port, the name of a file, or a key in hexadecimal. The response then explains its owner. If nothing has that name, it finds up to 100 targets by the value of a label.", schema: { type: string } }
         - { name: facts, in: query, description: "Include the last result of each key, for at most 1,000 keys.", schema: { type: boolean, default: false } }
         - { name: failing, in: query, description: "Only keys whose last scrape or read failed, with the error.", schema: { type: boolean, default: false } }
         - { name: offset, in: query, schema: { type: integer, minimum: 0, maximum: 4294967295, default: 0 } }
@@ -254,7 +254,7 @@ paths:
           description: >-
             Server-sent events. `item` has `kind` (sample, line, metrics, logs, traces, target), `labels`, `text` and mostly `time_ms`. With
             relabelling rules it also has `after`, the new labels, or `is_dropped`. Stages add `is_dropped`, or what they change: `after`,
-            `after_text`, `after_time_ms`. `left_out` has `items`, the number of skipped items. `end` has
+            `after_text`, `after_time_ms`. A dropped item has its rule or stage in `dropped_by`, and a stage's reason in `drop_reason`. `left_out` has `items`, the number of skipped items. `end` has
             `reason`.
           content: { text/event-stream: { schema: { type: string } } }
         "400": { $ref: "#/components/responses/Text" }
@@ -351,6 +351,7 @@ components:
             seconds: { type: integer, description: The time since its owner has taken it. }
             duration_ms: { type: integer, description: The duration of a scrape. }
             samples: { type: integer, description: The number of samples of a scrape. }
+            samples_sent: { type: integer, description: "The samples that were left after sums and prometheus.relabel, with `up` and `scrape_*`." }
     Explanation:
       allOf:
         - { $ref: "#/components/schemas/Key" }
