@@ -354,7 +354,8 @@ def an_outage_is_told_once_and_first(tabs: BrowserContext) -> None:
     ).to_contain_text("healthy")
     page = show(tabs, "/", ANNA)
     expect(page.locator("main")).to_contain_text("carl became active")
-    expect(page.locator("#trend li", has_text="Backlog")).to_contain_text("behind")
+    # No line comes and none leaves, whatever the other endpoint does.
+    expect(page.locator("#trend li", has_text="Backlog")).to_have_text(re.compile("behind$"))
     expect(page.locator("#trend b").first).to_have_text(re.compile(r"^[1-9]\d+/s"))
     if "`" in "".join(page.locator(".advice").all_inner_texts()):
         fail("advice has backticks")
