@@ -158,6 +158,14 @@ pub fn registrations() -> Vec<Registration> {
         Registration::of::<alloy_exporters::exporter_cadvisor::ExporterCadvisor>(),
         #[cfg(feature = "mysql")]
         Registration::of::<alloy_exporters::exporter_mysql::ExporterMysql>(),
+        #[cfg(feature = "postgres")]
+        Registration::of::<alloy_exporters::exporter_postgres::ExporterPostgres>(),
+        #[cfg(feature = "processes")]
+        Registration::of::<alloy_exporters::exporter_process::ExporterProcess>(),
+        #[cfg(feature = "redis")]
+        Registration::of::<alloy_exporters::exporter_redis::ExporterRedis>(),
+        #[cfg(feature = "statsd")]
+        Registration::of::<alloy_exporters::exporter_statsd::ExporterStatsd>(),
         Registration::of::<alloy_exporters::exporter_self::ExporterSelf>(),
         Registration::of::<alloy_exporters::exporter_static::ExporterStatic>(),
         #[cfg(feature = "unix")]

@@ -218,15 +218,15 @@ Error: main.alloy:2:2: unrecognized attribute name "target"
 fn what_only_the_original_can_do_is_said_to_be_known() {
     check(
         r#"
-prometheus.exporter.postgres "a" {
+prometheus.exporter.mongodb "a" {
 }
 "#,
         r#"
-Error: main.alloy:1:1: component "prometheus.exporter.postgres" is known to Alloy but not supported here
+Error: main.alloy:1:1: component "prometheus.exporter.mongodb" is known to Alloy but not supported here
 
-1 | prometheus.exporter.postgres "a" {
-  | ^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^
-  = run postgres_exporter, and scrape it with prometheus.scrape
+1 | prometheus.exporter.mongodb "a" {
+  | ^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^
+  = run mongodb_exporter, and scrape it with prometheus.scrape
 2 | }
 "#,
     );

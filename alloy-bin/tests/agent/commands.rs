@@ -300,14 +300,14 @@ fn people_at_a_terminal_see_colours_and_progress_and_programs_neither() {
 
 #[test]
 fn a_component_that_only_alloy_has_is_named_with_an_alternative() {
-    let text = "prometheus.exporter.postgres \"x\" {\n\tdata_source_names = []\n}\n";
+    let text = "prometheus.exporter.mongodb \"x\" {\n\tcollect_all = true\n}\n";
     let world = World::new(&[("a.alloy", text)]);
     let (code, _, err) = world.run("validate a.alloy");
     assert_eq!(code, 1);
     let mut lines = err.lines();
-    let message = "Error: a.alloy:1:1: component \"prometheus.exporter.postgres\" is known to Alloy but not supported here";
+    let message = "Error: a.alloy:1:1: component \"prometheus.exporter.mongodb\" is known to Alloy but not supported here";
     assert_eq!(lines.next(), Some(message));
-    let hint = "  = run postgres_exporter, and scrape it with prometheus.scrape";
+    let hint = "  = run mongodb_exporter, and scrape it with prometheus.scrape";
     assert!(lines.any(|line| line == hint), "{err}");
     assert_eq!(err.matches("Error").count(), 1, "{err}");
 }

@@ -140,6 +140,8 @@ fn value(name: &str, type_name: &str) -> String {
     match (name, type_name) {
         ("proxy_url", _) => format!("\"http://me:{MARK}@SERVER\""),
         ("data_source_name", _) => format!("\"me:{MARK}@(SERVER)/\""),
+        ("data_source_names", _) => format!("[\"postgresql://me:{MARK}@SERVER/\"]"),
+        ("redis_addr", _) => format!("\"redis://me:{MARK}@SERVER\""),
         ("token_url", _) => "\"http://SERVER/token\"".to_owned(),
         ("url" | "endpoint" | "host" | "api_server" | "server", _) => {
             "\"http://SERVER\"".to_owned()

@@ -8,6 +8,7 @@
 | `servers.py` | HTTP servers of a test, certificates |
 | `pages.py` | pages of metrics, and how two of them differ |
 | `browser.py` | Chromium, and the checks that hold for each page |
+| `databases.py` | servers of PostgreSQL and Redis, and the comparison of exporters |
 | `otlp.py` | messages of OTLP |
 | `embedded.py` | examples that are built outside the checkout |
 | `podman.py` | the command of Podman |

@@ -203,6 +203,10 @@ pub fn unknown_component(name: &str, ours: &[&str]) -> (String, String) {
         "prometheus.exporter.blackbox" => "blackbox",
         "prometheus.exporter.cadvisor" => "cadvisor",
         "prometheus.exporter.mysql" => "mysql",
+        "prometheus.exporter.postgres" => "postgres",
+        "prometheus.exporter.process" => "processes",
+        "prometheus.exporter.redis" => "redis",
+        "prometheus.exporter.statsd" => "statsd",
         "discovery.kubelet"
         | "discovery.kubernetes"
         | "loki.rules.kubernetes"
@@ -292,8 +296,8 @@ mod tests {
         };
         for (name, hint) in [
             (
-                "prometheus.exporter.postgres",
-                "run postgres_exporter, and scrape it with prometheus.scrape",
+                "prometheus.exporter.mongodb",
+                "run mongodb_exporter, and scrape it with prometheus.scrape",
             ),
             (
                 "loki.source.kafka",

@@ -1,4 +1,4 @@
-//! Templates with the syntax of Go's `text/template`, for the stages of `loki.process`.
+//! Templates with the syntax of Go's `text/template`, for the stages of `loki.process` and the names of groups of processes.
 //!
 //! | file | content |
 //! | --- | --- |
@@ -44,6 +44,18 @@ pub trait Fields {
     fn field(&self, name: &str) -> Option<Cow<'_, str>>;
     /// Returns all fields, for templates that use `{{ . }}` as a whole.
     fn all(&self) -> BTreeMap<String, String>;
+    /// Returns a field that has several texts.
+    fn nested(&self, _name: &str) -> Option<Nested> {
+        None
+    }
+}
+
+/// A field with several texts.
+pub enum Nested {
+    /// A list, for `index` and `range`.
+    List(Vec<String>),
+    /// A map, for `.field.name`.
+    Map(BTreeMap<String, String>),
 }
 
 impl Fields for BTreeMap<&str, &str> {

@@ -1,12 +1,13 @@
 //! Executes a template, within limits: a template can neither run forever nor fill the memory.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use alloy_go_compat::regex::go_regex;
 
 use crate::functions::Work;
 use crate::tree::{Branch, Call, Command, Node, Operand, Pipeline, Term, Tree};
-use crate::{Fields, Value};
+use crate::{Fields, Nested, Value};
 
 /// The maximum number of nested actions, and of templates that call each other.
 pub const DEPTH_MAX: usize = 100;
@@ -227,10 +228,20 @@ impl<'t> Run<'t> {
 
     fn field(&self, value: &Value, name: &str) -> Result<Value, String> {
         match value {
-            Value::Fields => Ok(self
-                .fields
-                .field(name)
-                .map_or(Value::Nil, |text| Value::Text(text.into_owned()))),
+            Value::Fields => Ok(match self.fields.nested(name) {
+                Some(Nested::List(texts)) => {
+                    Value::List(Arc::new(texts.into_iter().map(Value::Text).collect()))
+                }
+                Some(Nested::Map(texts)) => Value::map(
+                    texts
+                        .into_iter()
+                        .map(|(name, text)| (name, Value::Text(text))),
+                ),
+                None => self
+                    .fields
+                    .field(name)
+                    .map_or(Value::Nil, |text| Value::Text(text.into_owned())),
+            }),
             Value::Map(values) => Ok(values.get(name).cloned().unwrap_or(Value::Nil)),
             Value::Nil => Ok(Value::Nil),
             other => Err(format!("a {} has no field .{name}", other.kind())),

@@ -59,3 +59,33 @@ pub(super) fn target(id: &str, component: &str, job: &str, instance: &str) -> Ta
         labels.map(|(name, value)| (name.to_owned(), value.to_owned())),
     ))
 }
+
+/// Reads a file of queries, mappings or passwords. Blocks.
+#[cfg(any(feature = "postgres", feature = "redis", feature = "statsd"))]
+pub(crate) fn read_file(path: &std::path::Path) -> anyhow::Result<Vec<u8>> {
+    use std::io::Read as _;
+    /// Such files have some kilobytes.
+    const BYTES_MAX: u64 = 16 << 20;
+    let mut bytes = Vec::new();
+    let file = std::fs::File::open(path)?;
+    let length = file.take(BYTES_MAX + 1).read_to_end(&mut bytes)? as u64;
+    anyhow::ensure!(
+        length <= BYTES_MAX,
+        "the file has more than {BYTES_MAX} bytes"
+    );
+    Ok(bytes)
+}
+
+/// Decodes the body of a block.
+#[cfg(all(test, any(feature = "mysql", feature = "processes")))]
+pub(crate) fn decode<A: alloy_config::Decode>(body: &str) -> Result<A, String> {
+    use alloy_config::syntax::{Sources, ast::Statement, parse};
+    use alloy_config::{Scope, decode_block};
+    let mut sources = Sources::default();
+    let id = sources.add("test.alloy", format!("exporter \"x\" {{\n{body}\n}}\n"));
+    let (file, _) = parse(&sources, id);
+    let Statement::Block(block) = &file.statements[0] else {
+        panic!("a block")
+    };
+    decode_block(block, &Scope::default()).map_err(|errors| errors.render(&sources))
+}

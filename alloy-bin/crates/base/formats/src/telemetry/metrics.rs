@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::fmt::Write;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -15,15 +16,17 @@ pub trait Collect: Send + Sync {
 }
 
 /// Metrics grouped by family. They are rendered in Prometheus' text format 0.0.4.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub struct Page {
     families: BTreeMap<String, Family>,
     common: Vec<(String, String)>,
     /// The metrics that are kept. `None`: all of them.
     wanted: Option<&'static [&'static str]>,
+    /// The size of all lines.
+    bytes: usize,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Family {
     kind: &'static str,
     help: Cow<'static, str>,
@@ -138,6 +141,41 @@ impl Page {
         }
     }
 
+    /// Does the same as [`Page::sample`] with a help text that is borrowed.
+    pub fn put(
+        &mut self,
+        (name, suffix): (&str, &str),
+        (kind, help): (&'static str, &str),
+        labels: &[(&str, &str)],
+        value: f64,
+    ) {
+        if Page::is_valid(name, labels) {
+            self.write(
+                name,
+                (kind, || help.to_owned().into()),
+                suffix,
+                labels,
+                value,
+            );
+        }
+    }
+
+    /// Adds the lines of another page.
+    pub fn append(&mut self, other: Page) {
+        self.bytes += other.bytes;
+        for (name, family) in other.families {
+            match self.families.entry(name) {
+                Entry::Vacant(entry) => drop(entry.insert(family)),
+                Entry::Occupied(mut entry) => entry.get_mut().lines.push_str(&family.lines),
+            }
+        }
+    }
+
+    /// Returns the size of all lines with samples.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Returns true if the text format can have this series: all names are valid, and no label occurs twice.
     pub fn is_valid<T: AsRef<str>>(name: &str, labels: &[(T, T)]) -> bool {
         let is_name = |name: &str, other: u8| {
@@ -161,7 +199,7 @@ impl Page {
 
     /// Returns the page as text.
     pub fn render(&self) -> String {
-        let mut text = String::new();
+        let mut text = String::with_capacity(self.bytes + 200 * self.families.len());
         for (name, family) in &self.families {
             let help = family.help.replace('\\', r"\\").replace('\n', r"\n");
             let _ = write!(
@@ -181,23 +219,31 @@ impl Page {
         labels: &[(&str, &str)],
         value: f64,
     ) {
+        self.write(name, (kind, || help.into()), suffix, labels, value);
+    }
+
+    /// Writes a line. Only the first one of a family asks for the help text.
+    fn write(
+        &mut self,
+        name: &str,
+        (kind, help): (&'static str, impl FnOnce() -> Cow<'static, str>),
+        suffix: &str,
+        labels: &[(&str, &str)],
+        value: f64,
+    ) {
         if self.wanted.is_some_and(|wanted| !wanted.contains(&name)) {
             return;
         }
-        if !self.families.contains_key(name) {
-            self.families.insert(
-                name.to_owned(),
-                Family {
-                    kind,
-                    help: help.into(),
-                    lines: String::new(),
-                },
-            );
-        }
-        let Some(family) = self.families.get_mut(name) else {
-            return;
+        let family = match self.families.get_mut(name) {
+            Some(family) => family,
+            None => self.families.entry(name.to_owned()).or_insert(Family {
+                kind,
+                help: help(),
+                lines: String::new(),
+            }),
         };
         let lines = &mut family.lines;
+        let before = lines.len();
         lines.push_str(name);
         lines.push_str(suffix);
         let common = self
@@ -206,17 +252,34 @@ impl Page {
             .map(|(name, value)| (name.as_str(), value.as_str()));
         for (index, (name, value)) in common.chain(labels.iter().copied()).enumerate() {
             lines.push(if index == 0 { '{' } else { ',' });
-            let escaped = value
-                .replace('\\', r"\\")
-                .replace('"', "\\\"")
-                .replace('\n', r"\n");
-            let _ = write!(lines, "{name}=\"{escaped}\"");
+            lines.push_str(name);
+            lines.push_str("=\"");
+            push_escaped(lines, value);
+            lines.push('"');
         }
         if !labels.is_empty() || !self.common.is_empty() {
             lines.push('}');
         }
         let _ = writeln!(lines, " {value}");
+        self.bytes += lines.len() - before;
     }
+}
+
+/// Appends the value of a label.
+fn push_escaped(out: &mut String, mut rest: &str) {
+    while let Some(at) = rest
+        .bytes()
+        .position(|byte| matches!(byte, b'\\' | b'"' | b'\n'))
+    {
+        out.push_str(&rest[..at]);
+        out.push('\\');
+        out.push_str(match &rest[at..=at] {
+            "\n" => "n",
+            special => special,
+        });
+        rest = &rest[at + 1..];
+    }
+    out.push_str(rest);
 }
 
 /// A histogram of durations, which is updated without a lock.

@@ -6,20 +6,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
+use crate::database::Reader;
+use alloy_http::PageRequest;
 
 fn decode(body: &str) -> Result<Arguments, String> {
-    use alloy_config::syntax::{Sources, ast::Statement, parse};
-    use alloy_config::{Scope, decode_block};
-    let mut sources = Sources::default();
-    let id = sources.add(
-        "test.alloy",
-        format!("prometheus.exporter.mysql \"x\" {{\n{body}\n}}\n"),
-    );
-    let (file, _) = parse(&sources, id);
-    let Statement::Block(block) = &file.statements[0] else {
-        panic!("a block")
-    };
-    decode_block(block, &Scope::default()).map_err(|errors| errors.render(&sources))
+    crate::exporter::decode(body)
 }
 
 #[test]
@@ -169,8 +160,8 @@ async fn page_of(body: &str, address: &str) -> String {
     let arguments = decode(&format!(
         "data_source_name = \"me:secret@tcp({address})/\"\n{body}"
     ));
-    let scraper =
-        Scraper::new(arguments.expect("the arguments are valid")).expect("it connects later");
+    let scraper = Reader::<Mysql>::new(arguments.expect("the arguments are valid"))
+        .expect("it connects later");
     let mut request = PageRequest::default();
     let seconds = "0.75".parse().expect("it is a header's value");
     request
