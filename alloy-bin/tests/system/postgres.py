@@ -78,6 +78,7 @@ c_huge: {query: "SELECT repeat('x', 200000000) AS name"}
 d_wrong: {query: SELECT 1 FROM missing}
 e_cached: {query: SELECT random() AS value, cache_seconds: 3600}
 f_fine: {query: SELECT 1 AS one}
+pg_wal: {query: SELECT 7 AS segments, metrics: [{segments: {usage: GAUGE, description: }}]}
 """
 # The original's metrics about itself, and those that depend on who asks.
 OWN = r"(go|process|promhttp|postgres_exporter)_.*|pg_exporter_(scrapes|last_scrape_duration).*|pg_stat_activity_.*|pg_locks_count|pg_stat_database_numbackends|pg_settings_extra_float_digits"
@@ -306,6 +307,8 @@ def check_harmful_queries() -> None:
     first = timed_page("harmful", 40)
     lines = ["pg_up 1$", "pg_exporter_last_scrape_error 1$", "f_fine_one{.* 1$", "!b_endless"]
     expect_lines("harmful queries", first, *lines)
+    lines = ["pg_wal_segments{.* 7$", "!pg_wal_segments [0-9]", "pg_wal_size_bytes [0-9]"]
+    expect_lines("a query with the name of a collector", first, *lines)
     expect_no_queries()
     with open(f"/proc/{ONE.process().pid}/status") as status:
         peak_mib = next(int(line.split()[1]) for line in status if "VmHWM" in line) // 1024

@@ -37,7 +37,7 @@ pub(crate) const CONNECTION: &str = "connection";
 const COLLECTOR_FAILS: Fault = Fault::warning(
     "Collector fails",
     "a collector fails",
-    "Grant the user the privilege, or disable the collector.",
+    "Correct the cause, such as a missing privilege or extension, or disable the collector.",
 );
 
 /// A kind of server, with the arguments of one component.

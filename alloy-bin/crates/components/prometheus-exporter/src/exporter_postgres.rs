@@ -142,13 +142,18 @@ impl Postgres {
             VERSION.put(&mut scrape.page, &labels, 1.0);
             let is_replaced = |name: &str| queries.iter().any(|query| query.name == name);
             for view in OF_EACH_SERVER.iter().filter(|one| !is_replaced(one.name)) {
-                let outcome = view.read(&mut session, &version, &self.options, Some(label));
+                let outcome = view.read(
+                    &mut session,
+                    &version,
+                    (&self.options, queries),
+                    Some(label),
+                );
                 add(scrape, label, view.name, outcome.await);
             }
         }
         for collector in collectors {
             let begun = Instant::now();
-            let outcome = collector.read(&mut session, &version, &self.options, None);
+            let outcome = collector.read(&mut session, &version, (&self.options, queries), None);
             let outcome = outcome.await;
             let labels = [("collector", collector.name)];
             SUCCESS.put(&mut scrape.page, &labels, f64::from(outcome.is_ok()));

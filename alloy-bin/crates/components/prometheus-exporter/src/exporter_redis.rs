@@ -71,7 +71,7 @@ impl Database for Redis {
     const UNREADABLE: Fault = Fault::error(
         "Source unreadable",
         "the Redis server cannot be read",
-        "Check `redis_addr`, `redis_user` and the password.",
+        "Check `redis_addr`, `redis_user`, and the password or its file.",
     );
     type Arguments = Arguments;
 
@@ -126,9 +126,9 @@ impl Redis {
         let seconds = begun.elapsed().as_secs_f64();
         own.gauge("exporter_last_scrape_connect_time_seconds", &[], seconds);
         let mut server = server?;
-        if self.options.pings {
-            let begun = Instant::now();
-            server.ask::<()>("PING").await?;
+        let begun = Instant::now();
+        // The reply to `INFO` tells whether the server is up.
+        if self.options.pings && server.ask::<()>("PING").await.is_ok() {
             let seconds = begun.elapsed().as_secs_f64();
             own.gauge("exporter_last_scrape_ping_time_seconds", &[], seconds);
         }

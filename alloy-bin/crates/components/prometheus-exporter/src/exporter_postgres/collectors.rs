@@ -4,6 +4,7 @@
 
 use super::arguments::{Options, Statements};
 use super::array_of;
+use super::custom::Query;
 use super::rows::{Rows, Usage};
 use super::session::{Session, Version};
 use crate::database::link::Part;
@@ -220,7 +221,7 @@ impl Collector {
         &self,
         session: &mut Session<'_>,
         version: &Version,
-        options: &Options,
+        (options, custom): (&Options, &[Query]),
         server: Option<&str>,
     ) -> anyhow::Result<Part> {
         let prefix = format!("pg_{}", self.name.trim_start_matches("pg_"));
@@ -229,7 +230,14 @@ impl Collector {
             let mut rows = Rows {
                 prefix: &prefix,
                 server,
-                describe: |column: &str| self.describe(column),
+                // Older files of queries have metrics that are built in now. A sum would count them twice.
+                describe: |column: &str| match custom
+                    .iter()
+                    .any(|own| own.has_metric(&prefix, column))
+                {
+                    true => (Usage::Discard, String::new()),
+                    false => self.describe(column),
+                },
                 types: Vec::new(),
                 columns: Vec::new(),
             };

@@ -65,7 +65,7 @@ struct Written {
 struct WrittenColumn {
     usage: String,
     #[serde(default)]
-    description: String,
+    description: Option<String>,
     #[serde(default)]
     metric_mapping: BTreeMap<String, f64>,
 }
@@ -88,7 +88,7 @@ impl CustomQueries {
         let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
         let outcome = bytes.and_then(|bytes| {
             if loaded.0 != hash {
-                let text = decode_text(&bytes).context("the file is not text")?;
+                let text = decode_text(&bytes).context("the file is not text; save it as UTF-8")?;
                 *loaded = (hash.clone(), parse(&text)?);
             }
             Ok(())
@@ -102,6 +102,12 @@ impl CustomQueries {
 }
 
 impl Query {
+    /// Returns true if the query has the metric `PREFIX_COLUMN`.
+    pub(super) fn has_metric(&self, prefix: &str, column: &str) -> bool {
+        let usage = self.columns.get(column).map(|(usage, _)| usage);
+        self.name == prefix && !matches!(usage, None | Some(Usage::Label | Usage::Discard))
+    }
+
     pub(super) async fn read(&self, session: &mut Session<'_>) -> anyhow::Result<Part> {
         let (source, mut part) = (&session.server.source, Part::new());
         let place = format!("{} {:?}", source.instance, session.database);
@@ -183,7 +189,7 @@ fn columns(
             let parts = ["_bucket", "_sum", "_count"].map(|suffix| format!("{name}{suffix}"));
             columns.extend(parts.map(|part| (part, (Usage::Discard, String::new()))));
         }
-        columns.insert(name, (usage, column.description));
+        columns.insert(name, (usage, column.description.unwrap_or_default()));
     }
     Ok(columns)
 }

@@ -13,7 +13,7 @@ use url::Url;
 
 use crate::database::link::Address;
 
-const SHAPE: &str = "write it as postgresql://user:password@host:5432/database, with special characters of the password percent-encoded";
+const SHAPE: &str = "write it as postgresql://user:password@host:5432/database, with the password percent-encoded, or as host=db user=me password='...', with a backslash before each quote and backslash in it";
 
 /// The variables that give the defaults of keys.
 const VARIABLES: [(&str, &str); 9] = [

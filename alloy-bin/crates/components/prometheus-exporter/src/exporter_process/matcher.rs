@@ -15,6 +15,9 @@ use regex::Regex;
 const TEXTS: [&str; 6] = ["Comm", "ExeBase", "ExeFull", "PID", "StartTime", "Username"];
 const NESTED: [&str; 2] = ["Cgroups", "Matches"];
 
+/// The length after which the kernel cuts the name of a process.
+const NAME_BYTES_MAX: usize = 15;
+
 /// The conditions, of which an empty list is none.
 pub(super) struct Matcher {
     names: Vec<String>,
@@ -92,8 +95,10 @@ impl Matcher {
         let is_program = |wanted: &String| {
             program.is_some_and(|path| wanted == path || wanted == base_name(path))
         };
-        let has_name =
-            self.names.is_empty() || self.names.iter().any(|name| name == candidate.name);
+        let is_cut = candidate.name.len() == NAME_BYTES_MAX;
+        let is_name =
+            |name: &String| name == candidate.name || is_cut && name.starts_with(candidate.name);
+        let has_name = self.names.is_empty() || self.names.iter().any(is_name);
         if !has_name || !(self.programs.is_empty() || self.programs.iter().any(is_program)) {
             return None;
         }

@@ -73,7 +73,7 @@ impl Reading {
             } else {
                 read_file(path)?
             };
-            let text = decode_text(&bytes).context("the file is not text")?;
+            let text = decode_text(&bytes).context("the file is not text; save it as UTF-8")?;
             if let Some(last) =
                 last.filter(|last| last.dialects == dialects && last.mappings.text == text)
             {

@@ -88,7 +88,7 @@ struct Written {
     match_type: Option<String>,
     match_metric_type: Option<Kind>,
     action: Option<String>,
-    name: String,
+    name: Option<String>,
     labels: Option<BTreeMap<String, String>>,
     honor_labels: bool,
     help: Option<String>,
@@ -200,10 +200,10 @@ impl Mapping {
         let treatment = Arc::new(Treatment::new(&written, defaults)?);
         let name = match written.action.as_deref() {
             Some("drop") => None,
-            None | Some("map") if written.name.is_empty() => {
+            None | Some("map") if written.name.as_ref().is_none_or(String::is_empty) => {
                 return Err("the name is missing".to_owned());
             }
-            None | Some("map") => Some(written.name),
+            None | Some("map") => written.name,
             Some(other) => return Err(format!("action is {other:?}; write map or drop")),
         };
         let labels = written.labels.unwrap_or_default();

@@ -134,7 +134,12 @@ impl Registry {
                     sample.and_then(|(head, amount)| self.handle_sample(head, amount, now))
                 {
                     let name = line.split_once(':').map_or("", |(name, _)| name);
-                    self.statistics.fail(failure, name);
+                    match failure {
+                        Failure::Type if self.is_dropped(name) => {
+                            self.statistics.add(Count::Dropped, 1)
+                        }
+                        _ => self.statistics.fail(failure, name),
+                    }
                 }
             });
         }
@@ -213,6 +218,20 @@ impl Registry {
         let events = [Count::Counters, Count::Gauges, Count::Observers];
         self.statistics.add(events[head.kind as usize], 1);
         Ok(())
+    }
+
+    /// Returns true if a mapping drops the samples with this name, which have a type that is not supported.
+    fn is_dropped(&self, name: &str) -> bool {
+        let (kind, rules) = (Kind::Gauge, &self.rules);
+        let named = Head {
+            kind,
+            name,
+            tags: "",
+        }
+        .named(rules.dialects);
+        named.is_ok_and(|mut named| {
+            matches!(rules.mappings.apply(kind, &mut named), Mapped::Dropped)
+        })
     }
 
     fn add_route(&mut self, head: Head<'_>, now: Duration) -> Result<Route, Failure> {

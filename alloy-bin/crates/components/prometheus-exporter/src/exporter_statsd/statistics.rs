@@ -10,7 +10,7 @@ use super::line::Kind;
 const UNREADABLE: Reason = Reason::lost(
     "invalid_statsd",
     "dropped samples that are no counter, gauge or timer of StatsD",
-    "Correct the client. Sets, events and service checks are not supported.",
+    "Correct the client. Sets, events and service checks are not supported; a mapping can drop sets.",
 );
 const CONFLICT: Reason = Reason::lost(
     "conflicting_name",

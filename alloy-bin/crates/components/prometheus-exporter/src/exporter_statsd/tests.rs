@@ -142,7 +142,7 @@ mappings:
 "#;
     check(
         mappings,
-        "a.b:1|c\nnoise.x:1|c\nplain:1|c",
+        "a.b:1|c\nnoise.x:1|c\nnoise.y:me|s\nplain:1|c",
         "a_b{code=200} 1; plain 1",
     );
     check(mappings, "a.c:1|g\na.b.c:2|g", "by_regex{last=c} 2");
