@@ -213,19 +213,25 @@ fn full_states() {
 #[test]
 fn the_members_of_sessions_with_older_protocols_are_refused() {
     let first = include_str!("../../fixtures/0.1.0/session.txt");
-    check_refusal(first, |_| false, "0.1.0");
-    check_refusal(SESSION_20F842F, |_| false, "0.1.0");
-    check_refusal(SESSION_0_2_0, |_| false, "0.2.0");
+    check_refusal((first, 100), |_| false, "0.1.0");
+    check_refusal((SESSION_20F842F, 100), |_| false, "0.1.0");
+    check_refusal((SESSION_0_2_0, 100), |_| false, "0.2.0");
 }
 
 #[test]
 fn the_caller_can_refuse_a_program_with_the_same_protocol() {
-    check_refusal(SESSION_0_5_0, |version| version == "0.5.0", "0.5.0");
+    // In this session, `c` shows its version only in packets, and those for another life of `a` are ignored.
+    let session = (SESSION_0_5_0, 1_798_805_358_357);
+    check_refusal(session, |version| version == "0.5.0", "0.5.0");
 }
 
-fn check_refusal(text: &'static str, is_too_old: fn(&str) -> bool, version: &str) {
+fn check_refusal(
+    (text, own_incarnation): (&'static str, u64),
+    is_too_old: fn(&str) -> bool,
+    version: &str,
+) {
     let start = Instant::now();
-    let mut swim = swim_of_a(start, 100);
+    let mut swim = swim_of_a(start, own_incarnation);
     swim.refuse_older_programs(is_too_old);
     for received in session(text) {
         receive(
@@ -236,7 +242,9 @@ fn check_refusal(text: &'static str, is_too_old: fn(&str) -> bool, version: &str
         let view = swim.view();
         assert!(!view.is_admitted(&"b".into()) && !view.is_admitted(&"c".into()));
     }
-    assert!(swim.view().members().len() == 1 && !swim.is_joined());
+    // A view that has just changed is renewed by a timer.
+    swim.handle_timeout(start + Duration::from_secs(20));
+    assert_eq!((swim.view().members().len(), swim.is_joined()), (1, false));
     let expected = format!("runs version {version:?}, which is too old");
     let mut events = std::iter::from_fn(|| swim.poll_event());
     assert!(events.any(
