@@ -223,6 +223,9 @@ mod tests {
         assert_eq!(read(b"positions:\n  /a: \"12\"\n"), one);
         assert_eq!(read(b"\xef\xbb\xbfpositions:\r\n  /a: \"12\"\r\n"), one);
         assert_eq!(read(b"---\npositions:\n  /a: 12\n"), one);
+        let utf_16 = "\u{feff}positions:\n  /a: 12\n".encode_utf16();
+        let utf_16 = Vec::from_iter(utf_16.flat_map(u16::to_le_bytes));
+        assert_eq!(read(&utf_16), one);
         for none in [
             "",
             "\n",
@@ -246,7 +249,7 @@ mod tests {
         );
         check(b"positions:\n  /a: \"-12\"\n", "is no number");
         check(b"positions:\n  /caf\xe9: \"12\"\n", "not UTF-8");
-        check(b"\xff\xfep\0o\0", "not UTF-8");
+        check(b"\xff\xfep\0o", "not UTF-8");
         check(b"server:\n", "no entry \"positions\"");
         check(
             b"server:\n  http_listen_port: 9080\nclients:\n  - url: x\n",
