@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::{Duration, SystemTime};
 
 use alloy_component::Removal;
@@ -20,9 +20,17 @@ type List = BTreeMap<PathBuf, Vec<Weak<State>>>;
 #[derive(Debug, Default)]
 pub(super) struct Components {
     list: Mutex<List>,
-    /// The times at which components have taken the positions in these folders of removed ones. The mark in such a folder
-    /// follows only when the positions are saved again.
-    taken: Mutex<BTreeMap<PathBuf, SystemTime>>,
+    /// The folders of removed components whose positions were taken. The mark in such a folder follows only when the
+    /// positions are saved again.
+    taken: Mutex<BTreeMap<PathBuf, Taken>>,
+}
+
+/// The first use of a removed component's positions.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Taken {
+    pub(super) at: SystemTime,
+    /// The time at which their taker began to run. Components that were built before it have the same configuration.
+    pub(super) since: SystemTime,
 }
 
 /// The entry of one component, which is listed as long as this value lives.
@@ -37,6 +45,10 @@ pub(super) struct Component {
 struct State {
     removal: Removal,
     is_running: AtomicBool,
+    /// The time at which the component first ran.
+    started: OnceLock<SystemTime>,
+    /// True when it has taken the positions of its first targets.
+    is_settled: AtomicBool,
 }
 
 /// The component may write its positions until this value is dropped.
@@ -52,19 +64,11 @@ impl Components {
         states.filter_map(Weak::upgrade).any(is_there)
     }
 
-    /// Notes that a component goes on from the positions in this folder.
-    pub(super) fn note_taken(&self, folder: &Path) {
-        let mut taken = lock(&self.taken);
-        taken
-            .entry(folder.to_owned())
-            .or_insert_with(SystemTime::now);
-    }
-
-    pub(super) fn taken_at(&self, folder: &Path) -> Option<SystemTime> {
+    pub(super) fn taken(&self, folder: &Path) -> Option<Taken> {
         lock(&self.taken).get(folder).copied()
     }
 
-    /// Forgets that the positions in this folder were taken, because it has the mark or its component runs again.
+    /// Forgets that the positions in this folder were taken, because its component runs again.
     pub(super) fn forget_taken(&self, folder: &Path) {
         lock(&self.taken).remove(folder);
     }
@@ -80,6 +84,8 @@ impl Component {
         let state = Arc::new(State {
             removal,
             is_running: AtomicBool::new(false),
+            started: OnceLock::new(),
+            is_settled: AtomicBool::new(false),
         });
         let entry = Arc::downgrade(&state);
         all.lock().entry(folder.to_owned()).or_default().push(entry);
@@ -111,29 +117,49 @@ impl Component {
     }
 
     pub(super) fn run(&self) -> Running<'_> {
+        self.state.started.get_or_init(SystemTime::now);
         self.state.is_running.store(true, SeqCst);
         Running(&self.state)
     }
 
-    /// Waits until the removed components of this agent have saved their last positions. The graph ends one by force
-    /// that does not stop.
+    /// Notes that this component goes on from the positions in the folder of a removed one.
+    pub(super) fn take_from(&self, folder: &Path) {
+        let at = SystemTime::now();
+        let since = self.state.started.get().copied().unwrap_or(at);
+        let mut taken = lock(&self.all.taken);
+        taken
+            .entry(folder.to_owned())
+            .or_insert(Taken { at, since });
+    }
+
+    /// Notes that this component has taken the positions of its first targets.
+    pub(super) fn settle(&self) {
+        self.state.is_settled.store(true, SeqCst);
+    }
+
+    /// Waits until the removed components of this agent have saved their last positions, and those of earlier
+    /// configurations have taken theirs. The graph ends one by force that does not stop.
     pub(super) async fn wait_for_removed(&self) {
-        while self.is_any_stopping() {
+        while self.is_any_awaited() {
             tokio::time::sleep(STOP_POLL).await;
         }
     }
 
-    fn is_any_stopping(&self) -> bool {
+    fn is_any_awaited(&self) -> bool {
         let Some(root) = self.root() else {
             return false;
         };
         let is_other = |folder: &Path| folder.starts_with(root) && folder != self.folder;
+        let comes_first = |state: &State| {
+            let is_earlier = state.started.get().is_some_and(|at| *at < self.built);
+            state.removal.is_announced() || is_earlier && !state.is_settled.load(SeqCst)
+        };
         let list = self.all.lock();
         let others = list.iter().filter(|(folder, _)| is_other(folder));
         others
             .flat_map(|(_, states)| states)
             .filter_map(Weak::upgrade)
-            .any(|state| state.removal.is_announced() && state.is_running.load(SeqCst))
+            .any(|state| state.is_running.load(SeqCst) && comes_first(&state))
     }
 }
 

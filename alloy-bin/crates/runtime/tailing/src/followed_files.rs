@@ -150,6 +150,7 @@ async fn drive(
     turns.restore(&recovery.bookmarks, &mut predecessors);
     let mut driver = Driver::new(base, first, recovery, predecessors, &turns).await;
     driver.tell_files(&turns);
+    component.settle();
     let mut save_at = Instant::now() + SAVE_EVERY;
     let mut looked_at = Instant::now();
     loop {

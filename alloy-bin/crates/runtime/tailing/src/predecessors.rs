@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::SystemTime;
 
-use super::components::{Component, Components};
+use super::components::{Component, Components, Taken};
 use super::journal::path_hash;
 use super::tail::Slot;
 use super::{Bookmarks, Boot, Journal, Position};
@@ -188,12 +188,11 @@ pub(super) fn mark_replaced(components: &Components, folder: &Path) {
     if components.exists(folder) || replaced_at(folder).is_some() {
         return;
     }
-    let at = taken_at(components, folder).unwrap_or_else(SystemTime::now);
-    match fs::File::create(folder.join(REPLACED)).and_then(|file| file.set_modified(at)) {
-        Ok(()) => components.forget_taken(folder),
-        Err(error) => {
-            tracing::warn!(folder = %folder.display(), %error, "cannot mark the positions of a removed component as taken over");
-        }
+    // The time is set, because that of the kernel is coarse.
+    let marked = fs::File::create(folder.join(REPLACED))
+        .and_then(|file| file.set_modified(SystemTime::now()));
+    if let Err(error) = marked {
+        tracing::warn!(folder = %folder.display(), %error, "cannot mark the positions of a removed component as taken over");
     }
 }
 
@@ -233,12 +232,13 @@ pub(super) fn is_behind(one: &Position, other: &Position) -> bool {
     }
 }
 
-/// Returns the time at which another component went on from the positions in the folder, also if it is not marked yet.
+/// Returns the time from which the positions in the folder belong to another component, also if it is not marked yet.
 fn taken_at(components: &Components, folder: &Path) -> Option<SystemTime> {
-    // The note is forgotten after the mark is written, so it is looked at first.
-    let noted = components.taken_at(folder);
-    let is_current = |noted: &SystemTime| written_at(folder).is_some_and(|at| at <= *noted);
-    noted.filter(is_current).or_else(|| replaced_at(folder))
+    let is_current = |taken: &Taken| written_at(folder).is_some_and(|at| at <= taken.at);
+    let taken = components.taken(folder).filter(is_current);
+    taken
+        .map(|taken| taken.since)
+        .or_else(|| replaced_at(folder))
 }
 
 /// Returns the time of the folder's mark. It does not count if positions were written after it, as by a release that does

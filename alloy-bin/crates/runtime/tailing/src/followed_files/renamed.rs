@@ -38,7 +38,7 @@ impl Driver {
         for (component, folder) in self.predecessors.take_shared(paths) {
             tracing::info!(component_id = %self.base.id, from = component, "took over the positions of a removed component");
             turns.add_predecessor(&component);
-            self.base.component.all().note_taken(&folder);
+            self.base.component.take_from(&folder);
             lock(&self.replaced_shared).push(folder);
         }
         turns.set_files(&self.targets);
@@ -93,7 +93,7 @@ impl Driver {
                 self.bookmarks.set(slot.key(*key), rotated);
             }
             for folder in found.folders {
-                self.base.component.all().note_taken(&folder);
+                self.base.component.take_from(&folder);
                 self.replaced.insert(folder);
             }
             taken.push(path.clone());

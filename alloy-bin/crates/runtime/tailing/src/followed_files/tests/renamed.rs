@@ -171,6 +171,28 @@ async fn a_component_that_is_added_before_a_renamed_one_has_saved_gets_all_lines
     assert_eq!(new.lines(), "2");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_component_that_is_added_while_the_old_name_still_stops_gets_all_lines() {
+    let agent = Agent::new();
+    agent.write([1]);
+    let old = agent.build("old");
+    let old_running = old.world.run();
+    old.world.receiver.wait_for(1).await;
+    let new = agent.build("new");
+    old.removal.announce();
+    let renamed = new.world.run();
+    pass(1).await;
+    let second = agent.build("second");
+    let added = second.world.run();
+    pass(1).await;
+    old_running.stop().await;
+    agent.write([2]);
+    pass(5).await;
+    renamed.stop().await;
+    added.stop().await;
+    assert_eq!([new.lines(), second.lines()], ["2", "1 2"]);
+}
+
 impl Agent {
     /// Runs two components, of which the first gets line 1, and the second also line 2.
     async fn run_one_behind(&self, behind: Named, ahead: Named) {
