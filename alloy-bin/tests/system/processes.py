@@ -2,6 +2,7 @@
 """The metrics of groups of processes beside Debian's process-exporter."""
 
 import sys
+import time
 
 from lib import FOLDER, OPTIONS, Agent, Program, main, start, wait_until
 from lib.databases import expect_lines, expect_same, write_file
@@ -63,6 +64,8 @@ def test() -> None:
     write_file(FOLDER / "names.yaml", names)
     start(ONE, PEER)
     page()
+    # The original knows the time of the boot only to a second, so it takes processes of its first second for old ones.
+    time.sleep(1.5)
     idle = Program("idle", ["tail", "-f", "/dev/null"], ready=str(FOLDER))
     write_file(FOLDER / "go", "")
     start(idle, *WORKERS)

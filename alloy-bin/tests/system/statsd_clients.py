@@ -92,11 +92,10 @@ def test() -> None:
     for number in range(len(MEMBERS)):
         send(number)
     wait_until(f"the store has the sums {EXPECTED}", lambda: increases() == EXPECTED)
-    if (
-        relay.recv(2000)
-        != b"shop.orders:2|c\nshop.cart.latency:250.000000|ms\nshop.level:0|g\nshop.level:-5|g"
-    ):
-        fail("the relay has not got the first packet")
+    # The lines of the other sockets may come first.
+    packet = b"shop.orders:2|c\nshop.cart.latency:250.000000|ms\nshop.level:0|g\nshop.level:-5|g"
+    if not any(relay.recv(2000) == packet for _ in range(100)):
+        fail("the relay has not got a whole packet")
     first = MEMBERS[0]
     with socket.create_connection(("127.0.0.1", 9125)) as connection:
         connection.sendall(b"split:1")
