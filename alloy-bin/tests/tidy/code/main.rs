@@ -9,6 +9,7 @@ mod imports;
 mod layers;
 mod one_path;
 mod text;
+mod timed;
 
 use std::fmt::Write as _;
 
