@@ -3,7 +3,7 @@
 //! The bare steps for a page of 1,000 series (gunzip, parse, look up, encode, compress, write) take 0.26 CPU seconds per million
 //! samples in a loop. In `scrape-small`, only a third of the CPU time goes to the samples. The rest goes to requests, the WAL
 //! and some 300 wake-ups of threads in a second. The changes below would lower it, but each weakens a promise. Each figure is of
-//! a changed agent of 0.4.0 beside an unchanged one.
+//! a changed agent beside an unchanged one.
 //!
 //! | change | CPU time saved | why the agent does not do it |
 //! | --- | --- | --- |

@@ -332,7 +332,7 @@ mod tests {
             ];
             let pairs = pairs.map(|values| values.map(|value| format!("--{name}={value}")));
             let is_valid = |flag: &String| check(["alloy", "run", "x", flag]).is_ok();
-            // These are lists that grow: the first one also in Alloy, the next two as in release 0.1.0.
+            // These are lists that grow. The first one does so in Alloy, too.
             if ![
                 "cluster.advertise-interfaces",
                 "cluster.join-addresses",

@@ -142,7 +142,7 @@ def members_without_keys_get_none(release: Installation) -> None:
 def clustering_that_is_turned_on_later_gets_a_key(release: Installation) -> None:
     release.install("--set=controller.type=statefulset")
     release.expect_no_key()
-    # The values of a chart of 0.4.0, which --reuse-values passes on, do not have this key.
+    # The values of an older chart, which --reuse-values passes on, do not have this key.
     release.helm("upgrade", CLUSTER, "--set=alloy.clustering.keysSecret.generate=null")
     key = release.expect_key()
     release.helm("rollback", "1")
@@ -155,7 +155,7 @@ def the_handover_gets_a_key_unless_it_is_older(release: Installation) -> None:
     release.install(DEPLOYMENT, NO_KEY)
     release.helm("upgrade", DEPLOYMENT)
     release.expect_no_key()
-    # This is what the chart of 0.3.0 has installed.
+    # An older chart has installed a Deployment without a handover.
     release.helm("upgrade", DEPLOYMENT, "--set=alloy.clustering.handover=false")
     older = {"metadata": {"labels": {"helm.sh/chart": "alloy-0.3.0"}}}
     request("PATCH", release.path("deployments", "alloy"), older)

@@ -6,7 +6,7 @@ The agents scrape targets that number their answers, read shared files with numb
 are sampled and counted. Samples go to a real Prometheus with default settings. A seed takes one to two minutes. It fixes the schedule, but not the
 timing within the agents.
 
-  --seed 7              one schedule, also by its name in drill/schedules.txt; a random one by default
+  --seed SEED           one schedule, also by its name in drill/schedules.txt; a random one by default
   --seeds 1-30          many, side by side, with one line for each; also 3,7,12
   --jobs 4              how many of them run at a time
   --keep FOLDER         saves the logs and the evidence of each run there. A run that fails keeps them in any case

@@ -20,10 +20,10 @@ const MEMBERS: u8 = 8;
 pub(super) struct Rules {
     pub(super) sharder: u64,
     pub(super) options: u64,
-    /// The mode of a pipeline. It is 0 for other handovers, and up to version 0.5.0.
+    /// The mode of a pipeline. It is 0 for other handovers.
     pub(super) mode: u8,
-    /// True if the member tells a leader when it [can lead](super::consent). Workers do so from version 0.7.0 on. Members may
-    /// differ in this.
+    /// True if the member tells a leader when it [can lead](super::consent). Workers of the previous release do not, so
+    /// members may differ in this.
     pub(super) answers_leaders: bool,
 }
 

@@ -22,7 +22,7 @@
 //! ```
 //! Messages of other kinds are skipped. Members of version 1 (`membership/wire/versions.rs`) know the kinds 0 to 5, those of
 //! version 2 the kinds 0 to 7. The answer `saved` is sent only to members of version 3. Those know the kinds
-//! 0 to 12, and their summaries have only the first digest. The setting is missing up to 0.5.0, and from a member without the group. Zeros at the end of the
+//! 0 to 12, and their summaries have only the first digest. A member without the group sends no setting. Zeros at the end of the
 //! rules are left out.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};

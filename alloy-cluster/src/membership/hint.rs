@@ -63,7 +63,7 @@ impl Hint {
         waited.map(|(name, seconds)| (name, Duration::from_secs((*seconds).into())))
     }
 
-    /// Returns the hint with its members alone. Its bytes are those that version 0.5.0 writes.
+    /// Returns the hint with its members alone. Every release can read its bytes.
     #[doc(hidden)]
     pub fn without_waits(&self) -> Self {
         Hint {

@@ -168,7 +168,7 @@ impl Hash for RingKey {
     }
 }
 
-/// XXH64 with seed 0, which gives the same hashes on every machine.
+/// XXH64 with a seed of zero, which gives the same hashes on every machine.
 #[derive(Clone)]
 struct ExplicitHasher;
 

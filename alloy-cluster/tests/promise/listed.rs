@@ -1,13 +1,13 @@
 //! [`Listed`]: a schedule in a file. The schedule of a known fault has a mark, which names the violations that show its cause:
 //!
 //! ```text
-//! seed 7, 3 members
+//! seed SEED, 3 members
 //! expected to fail with Samples Missed, Samples Late
 //!    20000 to  40000 ms: HangingDisk (0)
 //! ```
 //!
 //! The test fails if one of these violations is absent, and other violations of a marked schedule do not count. Choose times at
-//! which the fault occurs in every build. A schedule ends early if its first line says so, as in `seed 7, 3 members, until 30000
+//! which the fault occurs in every build. A schedule ends early if its first line says so, as in `seed SEED, 3 members, until 30000
 //! ms`.
 
 use super::schedule::Schedule;

@@ -151,7 +151,7 @@ impl Sources {
 impl Jobs for Sources {
     fn restore(&mut self, time: Time, parts: &mut Parts, states: Vec<SavedState>) {
         parts.handover.set_keys(time.now(), 0..KEYS);
-        // The other processes send one request at a time, as programs of version 0.3.0 do.
+        // The other processes send one request at a time, as the callers of a bare outbox do.
         if parts.process.is_multiple_of(2) {
             parts.outbox.set_sink_options(SinkOptions::default());
         }

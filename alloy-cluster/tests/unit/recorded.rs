@@ -1,17 +1,17 @@
 //! The messages that released versions sent. Tests read them for ever, because members of those
 //! versions may be in any cluster.
 
-/// The traffic that an agent received from two agents of commit 20f842f.
+/// The traffic that an agent received from two others. Each constant has the name of the release or commit that has sent it.
 pub(crate) const SESSION_20F842F: &str = include_str!("../../fixtures/20f842f/session.txt");
-/// The traffic from two agents of version 0.2.0, during an outage of the endpoints.
+/// The traffic from two agents during an outage of the endpoints.
 pub(crate) const SESSION_0_2_0: &str = include_str!("../../fixtures/0.2.0/session.txt");
-/// The traffic from two agents of version 0.3.0, which copy their backlogs during an outage of the endpoints.
+/// The traffic from two agents, which copy their backlogs during an outage of the endpoints.
 pub(crate) const SESSION_0_3_0: &str = include_str!("../../fixtures/0.3.0/session.txt");
-/// The traffic from two agents of version 0.4.0, whose reports tell how late a member is.
+/// The traffic from two agents, whose reports tell how late a member is.
 pub(crate) const SESSION_0_4_0: &str = include_str!("../../fixtures/0.4.0/session.txt");
-/// The traffic from two agents of version 0.5.0, which bundle the messages of their groups.
+/// The traffic from two agents, which bundle the messages of their groups.
 pub(crate) const SESSION_0_5_0: &str = include_str!("../../fixtures/0.5.0/session.txt");
-/// The traffic from two agents of version 0.6.0, during and after an outage of the endpoints.
+/// The traffic from two agents during and after an outage of the endpoints.
 pub(crate) const SESSION_0_6_0: &str = include_str!("../../fixtures/0.6.0/session.txt");
 
 /// One line of a recorded session.
@@ -40,7 +40,7 @@ pub(crate) fn session(text: &'static str) -> Vec<Received> {
     all
 }
 
-/// Returns the bytes with this name that the encoders of version 0.1.0 wrote.
+/// Returns the bytes with this name that the encoders of the first release wrote.
 pub(crate) fn recorded(name: &str) -> Vec<u8> {
     let lines = include_str!("../../fixtures/0.1.0/wire.txt").lines();
     let found = lines

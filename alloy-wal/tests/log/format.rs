@@ -1,7 +1,7 @@
 //! Tests of the format on disk, version 1: directories written by earlier versions of this crate
 //! stay readable.
 //!
-//! `tests/fixtures/v1` is from before the first release. `fixtures/0.1.0` was written by the release:
+//! `tests/fixtures/v1` is from before the first release. `fixtures` has what that release has written:
 //! a log that was closed, one whose process died, and one that had dropped records. Later releases add
 //! folders; nothing in them is ever written again.
 
@@ -97,7 +97,7 @@ fn version_1_is_written_on() {
     }
 }
 
-/// Opens a log that release 0.1.0 has written, with the options that it had, and checks every record.
+/// Opens a log that the first release has written, with the options that it had, and checks every record.
 fn check_released(
     name: &str,
     positions: Range<Position>,

@@ -38,7 +38,7 @@
   values: { alloy: { mounts: { extra: [{ name: data, mountPath: /var/lib, readOnly: true }] } }, controller: { volumes: *disk } }
   is: { data: emptyDir, path: /alloy-data }
 
-# Releases of the chart 0.1.0 have their data in these places.
+# Releases of the first chart have their data in these places.
 - name: an upgrade finds the positions of the node's logs
   values: { alloy: { mounts: { varlog: true } } }
   is: { data: node /var/lib/alloy/monitoring-r-alloy, uid: 0, added: [DAC_OVERRIDE] }

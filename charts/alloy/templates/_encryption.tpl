@@ -64,7 +64,7 @@
     {{- $isNew = and (not $isRunning) (include "alloy.installation" .) -}}
   {{- else -}}
     {{- $isRunning := or $service (regexMatch `(?i)cluster[._]handover` $pod) -}}
-    {{- /* An upgrade from 0.3.0 turns the handover on with unchanged values, and must need no further permission. */}}
+    {{- /* An upgrade from a chart without the handover turns it on with unchanged values, and must need no further permission. */}}
     {{- $isOtherChart := and $workload (ne (dig "metadata" "labels" "helm.sh/chart" "" $workload) (include "alloy.chart" .)) -}}
     {{- $isNew = not (or $isRunning $isOtherChart) -}}
   {{- end -}}

@@ -1,7 +1,7 @@
 {{/* A DaemonSet or StatefulSet without clustering and without a lasting volume: another pod keeps the data of a pod that stops, until
      the next pod with its node or name starts. The pods form no cluster and need no key: they know each other by their Service. */}}
 
-{{- /* "true" if the pods do that. An agent before 0.7.0 would form a cluster instead. */}}
+{{- /* "true" if the pods do that. An agent of the previous release would form a cluster instead. */}}
 {{- define "alloy.hasKeepers" }}{{ include "alloy.cached" (list . "alloy.chooseKeepers") }}{{ end }}
 {{- define "alloy.chooseKeepers" -}}
 {{- $controller := .Values.controller -}}

@@ -3,7 +3,7 @@
 //! ```text
 //! | version (1) | kind (3) | length (u32) | report | 0 or 1 | sender | absent (u32) | name (text) | sender ...
 //!                                                 | outcomes (u32) | outcome ...
-//!   since 0.4.0:  | lead (u64 ms) | on time (u64 ms) | delay (u64 ms) | marks (u32) | mark ... | further fields, which are skipped
+//!   optional:     | lead (u64 ms) | on time (u64 ms) | delay (u64 ms) | marks (u32) | mark ... | further fields, which are skipped
 //! mark:     | key (u64) | stamp (u64 ms) | slot (u64) | its run: first (u64) | last (u64) | step (u64) | items (u32) |
 //! sender:   | stamp (u64 ms) | flags (1 able, 2 superseded, 4 given up, 8 only probing) | successes (u64) | logs (u16) | log ... |
 //! log:      | 0 or 1 | copy (u64) | holder (text) | records (u64) | end (u64) | span (u64 ms) | uncopied (u64 ms) |

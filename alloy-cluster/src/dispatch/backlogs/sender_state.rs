@@ -29,7 +29,7 @@ pub(crate) struct SenderState {
     pub(crate) is_able: bool,
     /// True if the member has given its keys away for that reason.
     pub(crate) has_given_up: bool,
-    /// True if its last request on time was an empty one. Members before 0.6.0 never say so.
+    /// True if its last request on time was an empty one.
     pub(crate) is_only_probing: bool,
     /// A number that grows when the destination takes a request. Only members without a `pace` read it.
     pub(crate) successes: u64,
@@ -37,7 +37,7 @@ pub(crate) struct SenderState {
     pub(crate) is_superseded: bool,
     /// The logs that are behind.
     pub(crate) logs: Vec<LogSpan>,
-    /// `None` for a member of version 0.3.0, and in a report that is passed on.
+    /// `None` in a report that lacks the optional fields, or that is passed on.
     pub(crate) pace: Option<Pace>,
 }
 

@@ -24,7 +24,7 @@ use crate::membership::wire::seal::SALT_BYTES;
 use crate::membership::{Node, NodeName};
 
 /// The channel of the message that begins a link. It has the mark of the sender's installation or 0 (8 bytes), and then the
-/// incarnation (8) and the name of the member that the link is meant for. Members of 0.6.0 send only the mark.
+/// incarnation (8) and the name of the member that the link is meant for. The previous release sends only the mark.
 const INSTALLATION: &str = "#installation";
 /// Largest number of frames that wait for one peer.
 const QUEUE_FRAMES_MAX: usize = 1024;
@@ -456,7 +456,7 @@ mod tests {
     use crate::membership::wire::recorded::recorded;
     use crate::membership::wire::seal::KeyRing;
 
-    /// Members of 0.1.0 send these bytes, and so does this version.
+    /// The bytes of a link are the same as in the recording.
     #[tokio::test]
     async fn links_of_0_1_0_are_read_and_written() {
         for (name, key_id) in [("link/plain", 0), ("link/sealed", 3)] {

@@ -3,7 +3,7 @@
 //! ```text
 //! | "\xffALLOY" 0 | version (1) | epoch (u64) | sequence (u64) | delivered (u64) | 0, or 1 | progress ... |
 //! ```
-//! Any other state is the bare progress that a pipeline of version 0.3.0 has saved.
+//! Any other state is bare progress, which is the format before version 1.
 
 use bytes::{Buf, BufMut, Bytes};
 

@@ -34,7 +34,7 @@ pub struct Outgoing {
     /// new ones get old numbers, and only their epoch tells them apart. So use the position as a mark, not the sequence.
     ///
     /// The sequence and the epoch are 0 in the records of a bare [`Outbox`](super::Outbox), and in those that `Pipeline::new` of
-    /// version 0.6.0 has stored.
+    /// the previous release has stored.
     pub sequence: u64,
     /// The number of the job's start that has appended the record: its time in milliseconds since 1970 plus up to
     /// a second, but always above the epoch from which it continues. After a split, records of a lower epoch can follow

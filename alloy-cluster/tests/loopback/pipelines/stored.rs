@@ -1,4 +1,4 @@
-//! The builder opens what `Pipeline::new` of version 0.6.0 has stored: five undelivered rows of each table, and their progress.
+//! The builder opens what `Pipeline::new` of the previous release has stored: five undelivered rows of each table, and their progress.
 
 use std::fs;
 use std::path::Path;

@@ -25,7 +25,7 @@ pub(super) struct Snapshot {
     pub(super) imported: Arc<Files>,
 }
 
-/// The state of rollouts that is saved with the last good snapshot. Version 0.3.0 has saved only the refusal.
+/// The state of rollouts that is saved with the last good snapshot. An older file has only the refusal.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Notes {
@@ -35,7 +35,7 @@ pub(super) struct Notes {
     pub(super) earlier: Vec<String>,
     /// The files and folders that were read last, with the hashes of their contents.
     pub(super) files: Vec<(PathBuf, String)>,
-    /// False if version 0.4.0 may have got the texts from another member.
+    /// False in an older file, whose texts may have come from another member.
     pub(super) is_own: bool,
 }
 

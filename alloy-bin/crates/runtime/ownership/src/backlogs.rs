@@ -96,7 +96,7 @@ impl Destinations {
             .map(|name| format!("{component}\n{name}"))
             .collect();
         let file = wal.join("backlogs");
-        // Only version 0.3.0 and earlier have written the other file.
+        // An older storage folder has this file outside the WAL.
         let _ = std::fs::rename(file_in(folder, names.last()?), &file);
         self.open_destination(component, &names, file)
     }

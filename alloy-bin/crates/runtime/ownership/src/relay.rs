@@ -58,7 +58,7 @@ const CLOCK_DRIFT_MAX: Duration = Duration::from_millis(60);
 /// The number of answers that wait for the sender of a request. If one is dropped, the next repetition brings it again.
 const ANSWERS_MAX: usize = 8;
 
-/// Version 0.6.0 sends this kind to a member whose attributes it does not have yet.
+/// The previous release sends this kind to a member whose attributes it does not have yet.
 const REQUEST_WITHOUT_DEADLINE: u8 = 0;
 const TAKEN: u8 = 1;
 const REFUSED: u8 = 2;

@@ -16,8 +16,7 @@ const FORMATS: [Format; 3] = [
 ];
 const GZIP: u8 = 0;
 const SNAPPY: u8 = 1;
-/// Any number of zstd frames. Version 0.3.0 cannot read these, so only the copies for a crash and pages with the state
-/// of a reducer have them.
+/// Any number of zstd frames. Only the copies for a crash and pages with the state of a reducer have them.
 const ZSTD: u8 = 2;
 /// The first bytes of a page in Prometheus text that consists of zstd frames.
 pub(super) const ZSTD_HEAD: [u8; 2] = [ZSTD, 0];

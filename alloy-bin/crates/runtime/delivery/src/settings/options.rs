@@ -234,8 +234,8 @@ impl Options {
 }
 
 impl Batching {
-    /// Returns the index of the lane for a record's lane key. Records of release 0.1.0 have the same one as their
-    /// successors, whose lane is shared.
+    /// Returns the index of the lane for a record's lane key. Stored records with a lane of their own have the same one as
+    /// their successors, whose lane is shared.
     pub(crate) fn index_of(&self, lane: u64) -> usize {
         (lane_key(lane) % self.lanes.max(1) as u64) as usize
     }

@@ -1,8 +1,8 @@
 //! The data of an endpoint that waits apart from the rest: tenants that keep failing, refused data that is sent again,
-//! and the series and streams that version 0.4.0 has set aside. It has a log of its own, in the folder `set-aside` of
+//! and the series and streams that an older release has set aside. It has a log of its own, in the folder `set-aside` of
 //! the endpoint's log. `set_aside/requests.rs` has the files with which a command asks the agent.
 //!
-//! A record is one of `record.rs`, whose body has a prefix. Only version 0.4.0 reads the hash.
+//! A record is one of `record.rs`, whose body has a prefix. The hash is part of the format, and is not read.
 //!
 //! ```text
 //! | level u8 | hash of the tenant and the backend u64, little-endian | body ...
@@ -32,7 +32,7 @@ const RECORDS_MAX: u64 = 1 << 20;
 /// The window of the log. A tenant may be any number of records ahead of another.
 const WINDOW: u64 = u64::MAX / 2;
 
-/// The reason why a record is set aside. Version 0.4.0 also wrote 2 for a metric and 3 for a series or stream. Of the
+/// The reason why a record is set aside. Stored records can also have 2 for a metric and 3 for a series or stream. Of the
 /// levels 1 to 3, a higher one has the older items of a series.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Level {

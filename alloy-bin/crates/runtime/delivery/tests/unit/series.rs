@@ -284,7 +284,7 @@ fn flip_bit(directory: &Path, payload: &[u8]) {
     panic!("no file has the record");
 }
 
-/// Release 0.1.0 has given the series another lane, and has not noted where its records end.
+/// The writer of the old records has given the series another lane, and has not noted where its records end.
 #[tokio::test]
 async fn records_of_an_earlier_version_are_delivered_before_those_with_other_lanes() {
     let mut world = world().await;

@@ -1,4 +1,4 @@
-//! Tests of tenants that keep failing while the endpoint takes others, and of the series that 0.4.0 has set aside.
+//! Tests of tenants that keep failing while the endpoint takes others, and of the series that an older release has set aside.
 
 use std::ops::Range;
 
@@ -322,7 +322,7 @@ async fn the_data_of_a_member_that_leaves_goes_back_into_its_log() {
     setup.store.assert_order();
 }
 
-/// Version 0.4.0 moved the oldest items of a tenant to a metric's queue, and those of a metric to a series' queue.
+/// In such a log, the oldest items of a tenant are in a metric's queue, and those of a metric in a series' queue.
 #[tokio::test]
 async fn the_series_that_0_4_0_has_set_aside_are_delivered_before_their_later_samples() {
     for has_tenants in [false, true] {

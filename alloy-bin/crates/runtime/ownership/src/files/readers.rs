@@ -21,7 +21,7 @@ use crate::member::shards::Shards;
 pub(crate) const READERS: &str = "#readers";
 /// The longest wait for a member that does not answer, as for a claim.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// The time for which a member is not asked after it has let its first question pass. Version 0.6.0 never answers.
+/// The time for which a member is not asked after it has let its first question pass. The previous release never answers.
 const SILENCE: Duration = Duration::from_secs(10);
 
 /// The other members that run a component.

@@ -2,7 +2,7 @@
 //! then waits before it takes over all keys.
 //!
 //! While the node waits for the saved states of a member, a second file has the same members and the times of these waits.
-//! Version 0.5.0 would take a list with these times for damaged.
+//! The first file keeps the format that every release reads.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;

@@ -13,7 +13,7 @@ use crate::member::local::LocalMember;
 
 /// The most bytes of a reason. Metadata has 512 bytes, of which the other fields take at most 167.
 const REASON_BYTES_MAX: usize = 340;
-/// Version 0.6.0 takes a status with fewer digits for one of an older format.
+/// The previous release takes a status with fewer digits for one of an older format.
 const WORK_DIGITS: usize = 17;
 
 /// The progress of a member with one version of the configuration.

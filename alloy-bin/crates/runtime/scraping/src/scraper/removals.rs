@@ -1,8 +1,7 @@
 //! The staleness markers of a shared target wait until a second member's discovery has dropped it, too. If this member's
 //! alone has lost the target, another member goes on with its series.
 //!
-//! A question has keys of 8 bytes, and its answer has one [`Listing`] for each. The entries of `sent_markers.rs` follow, which
-//! versions up to 0.5.0 neither write nor read. Members of version 0.3.0 answer that they have no such component.
+//! A question has keys of 8 bytes, and its answer has one [`Listing`] for each. The entries of `sent_markers.rs` follow.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};

@@ -1,4 +1,4 @@
-//! The search of version 0.4.0: a regular expression for each name, and a listing for each glob.
+//! A plain search to compare with: a regular expression for each name, and a listing for each glob.
 
 use std::collections::{BTreeSet, HashSet};
 use std::fs;

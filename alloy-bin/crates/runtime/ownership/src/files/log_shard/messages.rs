@@ -9,7 +9,7 @@
 //!                                         | 3 or 4 (state of another component, which reads the file or not) | as 2
 //! ```
 //!
-//! Version 0.6.0 takes the entry of a component for a question about an unknown file. It sends none, and gets no answers
+//! The previous release takes the entry of a component for a question about an unknown file. It sends none, and gets no answers
 //! of the kinds 3 and 4.
 
 use alloy_cluster::handovers::Version;

@@ -93,7 +93,7 @@ impl Replaced {
         }
     }
 
-    /// Returns false if the series have to be sent again. Versions up to 0.5.0 answer that they have no such component.
+    /// Returns false if the series have to be sent again.
     async fn send_to(&self, owner: &str, pages: &HashMap<u64, Page>) -> bool {
         let numbers = pages.iter().flat_map(|(key, page)| {
             [*key, page.ended_ms.cast_unsigned()].map(|number| (number, page.series.bytes()))
