@@ -14,12 +14,22 @@ const FOR_DEVELOPERS: &[&str] = &[
     "docs/releasing.md",
 ];
 
+/// Pages beside the tests that they describe.
+const BESIDE_TESTS: [&str; 2] = [
+    "alloy-bin/tests/system/README.md",
+    "alloy-cluster/tests/promise/rules.md",
+];
+
+fn read(path: &str) -> String {
+    std::fs::read_to_string(root().join(path)).expect("readable")
+}
+
 #[test]
-fn the_page_on_losses_links_to_the_budgets_and_has_each_of_their_events() {
-    let read = |path| std::fs::read_to_string(root().join(path)).expect("readable");
+fn the_page_on_losses_links_to_the_rules_which_have_each_event_of_the_budgets() {
     let page = read("docs/concepts/what-can-be-lost.md");
+    let rules = read("alloy-cluster/tests/promise/rules.md");
     let budgets = read("alloy-cluster/tests/promise/budgets.md");
-    for table in ["budgets.md", "times.md"] {
+    for table in ["rules.md", "budgets.md", "times.md"] {
         let link = format!("](../../alloy-cluster/tests/promise/{table})");
         assert!(page.contains(&link), "the page has no link to {table}");
     }
@@ -27,10 +37,27 @@ fn the_page_on_losses_links_to_the_budgets_and_has_each_of_their_events() {
         let event = row.split(['|', ':']).nth(1).unwrap_or_default().trim();
         let continues_above = event.is_empty() || event.starts_with('…');
         assert!(
-            continues_above || page.contains(&format!("# {event}\n")),
-            "the page has no heading for {row}"
+            continues_above || rules.contains(&format!("# {event}\n")),
+            "rules.md has no heading for {row}"
         );
     }
+}
+
+#[test]
+fn the_readme_of_the_system_tests_has_a_row_for_each_script() {
+    let scripts: BTreeSet<String> = std::fs::read_dir(root().join("alloy-bin/tests/system"))
+        .expect("readable")
+        .map(|entry| entry.expect("readable").file_name().display().to_string())
+        .filter(|name| name.ends_with(".py"))
+        .collect();
+    let rows: BTreeSet<String> = read("alloy-bin/tests/system/README.md")
+        .lines()
+        .flat_map(|line| cells(line).into_iter().take(1))
+        .flat_map(|cell| quoted(&cell))
+        .filter(|name| name.ends_with(".py"))
+        .collect();
+    let unmatched: Vec<&String> = scripts.symmetric_difference(&rows).collect();
+    assert!(unmatched.is_empty(), "no row, or no script: {unmatched:?}");
 }
 
 /// JSON and YAML are JSON and YAML, and what is to be depended on has this version.
@@ -79,7 +106,6 @@ fn other_examples_on_a_page_are_what_they_say() {
 
 #[test]
 fn the_tests_of_the_librarys_recipes_run_the_text_of_their_pages() {
-    let read = |path: &str| std::fs::read_to_string(root().join(path)).expect("readable");
     for (name, page) in [
         ("leader", "alloy-cluster/README.md"),
         ("outbox", "docs/guides/embed-alloy-cluster.md"),
@@ -122,7 +148,8 @@ fn every_block_that_is_left_out_says_why() {
 
 #[test]
 fn every_link_on_a_page_leads_somewhere() {
-    let pages = pages();
+    let mut pages = pages();
+    pages.extend(BESIDE_TESTS.map(|path| Page::new(path, &read(path))));
     let mut findings = Vec::new();
     for page in &pages {
         for (line, target) in page.links() {
