@@ -5,6 +5,7 @@
 //! name what they like.
 
 mod accounts;
+mod diary;
 mod imports;
 mod layers;
 mod one_path;
