@@ -4,6 +4,7 @@
 mod arguments;
 mod custom_buckets;
 mod families;
+mod joining;
 mod last_records;
 mod order;
 mod record;
@@ -30,7 +31,7 @@ use alloy_delivery::{
 };
 use alloy_formats::telemetry::{Labels, Page, SampleBatch, write_metrics};
 use alloy_formats::{
-    REMOTE_WRITE_2_HEADERS, REMOTE_WRITE_HEADERS, is_remote_write_2, join, join_remote_write_2,
+    REMOTE_WRITE_2_HEADERS, REMOTE_WRITE_HEADERS, is_remote_write_2, join_remote_write_2,
     older_remote_write, split, with_points,
 };
 use alloy_relabel::Rules;
@@ -57,7 +58,7 @@ const DEADLINE_IN_CLUSTER: Duration = Duration::from_millis(300);
 /// The operations on records. One log can contain records of both message versions: the
 /// configuration may have changed, or the endpoint may have refused version 2.0.
 const FORM: Form = Form {
-    splice: join,
+    splice: joining::join_records,
     split,
     newer: Some(NewerForm {
         is: is_remote_write_2,

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use bytes::Bytes;
+use foldhash::fast::RandomState;
 use http::uri::{Authority, PathAndQuery};
 use http::{HeaderValue, Request, Response, Uri, header};
 use http_body_util::Full;
@@ -40,9 +41,10 @@ pub(super) struct Sockets(Arc<Mutex<Waiting>>);
 
 #[derive(Default)]
 struct Waiting {
-    sockets: HashMap<Authority, Vec<Socket>>,
+    /// An address is hashed byte by byte, twice for each scrape, so the hasher has to be fast.
+    sockets: HashMap<Authority, Vec<Socket>, RandomState>,
     /// The servers whose connections are in hyper's pool, each with the time of its last request.
-    pooled: HashMap<Authority, Instant>,
+    pooled: HashMap<Authority, Instant, RandomState>,
     /// True if the sockets have TLS. They are always kept, because a handshake costs more than many requests.
     is_secure: bool,
     /// True while a task closes unused sockets.
