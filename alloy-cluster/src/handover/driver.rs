@@ -1,6 +1,6 @@
 //! [`HandoverDriver`]: connects the handovers of a member with its cluster and with the clock.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -8,6 +8,7 @@ use bytes::Bytes;
 use tokio::time::sleep_until;
 
 use super::bundles::{self, Addressed, Bundles};
+use super::deadlines::Deadlines;
 
 use crate::handover::Handover;
 use crate::membership::net::{Cluster, Incoming};
@@ -57,6 +58,17 @@ pub trait Groups: Sync {
     /// Waits until a group was added, or the caller has changed a handover. Cancelling this must be safe.
     fn changed(&self) -> impl Future<Output = ()> + Send;
 
+    /// Returns the names of the groups that may have got a message to send, a report or an earlier deadline since the last
+    /// call, also by the driver's own changes. Apart from views and rounds, the driver looks only at these.
+    #[doc(hidden)]
+    fn take_changed(&self) -> Vec<Arc<str>> {
+        self.all().iter().map(|group| group.name().into()).collect()
+    }
+
+    /// Does the caller's own work for a changed group, after its messages are sent.
+    #[doc(hidden)]
+    fn after_sending(&self, _group: &Self::Group) {}
+
     /// Takes a [report](Handover::poll_report) for the logs.
     fn report(&self, event: ClusterEvent);
 
@@ -101,6 +113,11 @@ pub struct HandoverDriver<'a, G> {
     view: Arc<View>,
     balancer: Balancer,
     bundles: Bundles,
+    deadlines: Deadlines,
+    /// The groups that have changed since their messages were sent.
+    changed: BTreeSet<Arc<str>>,
+    /// True from the change of a shared group until a round of the balancer finds none.
+    has_shared: bool,
 }
 
 impl<G> std::fmt::Debug for HandoverDriver<'_, G> {
@@ -128,6 +145,9 @@ impl<'a, G: Groups> HandoverDriver<'a, G> {
             view: membership.view(),
             balancer,
             bundles: Bundles::default(),
+            deadlines: Deadlines::default(),
+            changed: BTreeSet::new(),
+            has_shared: false,
         };
         driver.pass_view();
         driver.send();
@@ -142,18 +162,15 @@ impl<'a, G: Groups> HandoverDriver<'a, G> {
         &mut self,
         incoming: impl Future<Output = Option<Incoming>>,
     ) -> Option<Incoming> {
-        let (deadline, balances) = {
-            let groups = self.groups.all();
-            let is_any_shared = groups.iter().any(|group| group.is_shared());
-            (
-                groups
-                    .iter()
-                    .filter_map(|group| group.poll_deadline())
-                    .min(),
-                is_any_shared && self.cluster.is_some(),
-            )
-        };
-        let deadline = deadline.unwrap_or_else(|| Instant::now() + NEVER);
+        for name in self.groups.take_changed() {
+            self.plan(&name, self.groups.find(&name).as_deref());
+            self.changed.insert(name);
+        }
+        let balances = self.has_shared && self.cluster.is_some();
+        let deadline = self
+            .deadlines
+            .first()
+            .unwrap_or_else(|| Instant::now() + NEVER);
         let mut for_caller = None;
         tokio::select! {
             view = self.membership.changed(self.view.epoch()) => {
@@ -163,16 +180,7 @@ impl<'a, G: Groups> HandoverDriver<'a, G> {
             }
             Some(message) = incoming => for_caller = self.deliver(message),
             () = self.groups.changed() => {}
-            () = sleep_until(self.balancer.poll_deadline().into()), if balances => {
-                self.balancer.set_paused(!self.groups.may_balance());
-                self.balancer.may_shed = self.groups.may_shed();
-                self.balancer.handle_timeout(Instant::now(), &mut SharedGroups(self.shared_groups().collect()));
-                self.groups.note_loads(self.balancer.loads());
-                // All groups compare their keys at once, so a round wakes each member once.
-                for group in self.shared_groups() {
-                    group.change(Handover::compare_keys);
-                }
-            }
+            () = sleep_until(self.balancer.poll_deadline().into()), if balances => self.begin_round(),
             () = sleep_until(deadline.into()) => {
                 self.handle_timeout(deadline);
             }
@@ -185,14 +193,40 @@ impl<'a, G: Groups> HandoverDriver<'a, G> {
         for_caller
     }
 
-    fn handle_timeout(&self, deadline: Instant) {
+    fn begin_round(&mut self) {
+        let mut shared = SharedGroups(self.shared_groups().collect());
+        self.has_shared = !shared.0.is_empty();
+        if !self.has_shared {
+            return;
+        }
+        self.balancer.set_paused(!self.groups.may_balance());
+        self.balancer.may_shed = self.groups.may_shed();
+        self.balancer.handle_timeout(Instant::now(), &mut shared);
+        self.groups.note_loads(self.balancer.loads());
+        // All groups compare their keys at once, so a round wakes each member once.
+        for group in shared.0 {
+            group.change(Handover::compare_keys);
+        }
+    }
+
+    fn handle_timeout(&mut self, deadline: Instant) {
         let now = Instant::now().max(deadline);
         // Groups that are not shared have timers, too. A deadline that is not handled would be due again at once.
-        for group in self.groups.all() {
-            if group.poll_deadline().is_some_and(|due| due <= now) {
+        while let Some(name) = self.deadlines.pop_due(now) {
+            if let Some(group) = self.groups.find(&name)
+                && group.poll_deadline().is_some_and(|due| due <= now)
+            {
                 group.change(Handover::handle_timeout);
             }
+            self.changed.insert(name);
         }
+    }
+
+    /// Notes when a changed group needs its next turn. `None` stands for a group that is gone.
+    fn plan(&mut self, name: &Arc<str>, group: Option<&G::Group>) {
+        self.has_shared |= group.is_some_and(Group::is_shared);
+        self.deadlines
+            .set(name, group.and_then(Group::poll_deadline));
     }
 
     fn shared_groups(&self) -> impl Iterator<Item = Arc<G::Group>> {
@@ -251,11 +285,33 @@ impl<'a, G: Groups> HandoverDriver<'a, G> {
         None
     }
 
+    /// Sends the messages of the changed groups, and plans their next turns.
     fn send(&mut self) {
+        self.changed.extend(self.groups.take_changed());
+        let names = std::mem::take(&mut self.changed);
+        let groups: Vec<_> = names.iter().map(|name| self.groups.find(name)).collect();
+        let shared = groups.iter().flatten().filter(|group| group.is_shared());
+        self.send_messages(shared.map(Arc::as_ref));
+        for (name, group) in names.iter().zip(&groups) {
+            if let Some(group) = group {
+                self.groups.after_sending(group);
+            }
+            self.plan(name, group.as_deref());
+        }
+    }
+
+    fn send_messages<'g>(&mut self, groups: impl Iterator<Item = &'g G::Group>)
+    where
+        G::Group: 'g,
+    {
         let Some(cluster) = self.cluster else { return };
-        let groups: Vec<_> = self.shared_groups().collect();
+        let of_balancer = Vec::from_iter(std::iter::from_fn(|| self.balancer.poll_message()));
+        // The balancer uses the channel of a group, because a caller may pass on only those.
+        let first = of_balancer
+            .first()
+            .and_then(|_| self.shared_groups().next());
         let mut by_member: BTreeMap<NodeName, Vec<Addressed<'_>>> = BTreeMap::new();
-        for group in &groups {
+        for group in groups {
             for (to, message) in group.take_messages() {
                 by_member
                     .entry(to)
@@ -266,9 +322,8 @@ impl<'a, G: Groups> HandoverDriver<'a, G> {
                 self.groups.report(report);
             }
         }
-        // The balancer uses the channel of a group, because a caller may pass on only those.
-        while let Some((to, message)) = self.balancer.poll_message() {
-            if let Some(group) = groups.first() {
+        if let Some(group) = &first {
+            for (to, message) in of_balancer {
                 by_member
                     .entry(to)
                     .or_default()

@@ -32,6 +32,7 @@
 //! | `driver.rs` | connects the handovers of a member with its cluster and the clock; the only file that uses the network |
 //! | `send_queue.rs` | the waiting messages for each peer, combined into large ones |
 //! | `store.rs` | the states on disk |
+//! | `deadlines.rs` | the next deadline of each group, for the driver |
 //! | `bundles.rs` | joins the messages of all groups for one member |
 //! | `wire.rs` | the byte format of the messages |
 //! | `invariants.rs` | the checks that run in tests |
@@ -43,6 +44,8 @@ mod bundles;
 mod claims;
 mod consent;
 mod costs;
+#[cfg(feature = "tokio")]
+mod deadlines;
 #[cfg(feature = "tokio")]
 pub(crate) mod driver;
 mod entry;

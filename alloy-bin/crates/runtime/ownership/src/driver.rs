@@ -49,7 +49,6 @@ impl Ownership {
             if let Some(message) = message {
                 self.deliver(&message);
             }
-            ask_about_periods(self.member(), self.shards());
         }
     }
 
@@ -134,6 +133,14 @@ impl Groups for Driven<'_> {
 
     fn changed(&self) -> impl Future<Output = ()> + Send {
         self.0.shards().changed()
+    }
+
+    fn take_changed(&self) -> Vec<Arc<str>> {
+        self.0.shards().take_changed()
+    }
+
+    fn after_sending(&self, core: &Core) {
+        ask_about_periods(self.0.member(), core);
     }
 
     fn report(&self, event: ClusterEvent) {

@@ -256,21 +256,15 @@ impl OwnerFence {
 /// The suffix of a component's name that forms the channel for questions about periods.
 pub(crate) const PERIODS: &str = "#tenures";
 
-/// Sends the questions about periods that are due to all other members.
-pub(crate) fn ask_about_periods(member: &LocalMember, shards: &Shards) {
-    for core in shards.clustered() {
-        let question = core.lock().intents.poll_ask(Instant::now());
-        if let Some(question) = question {
-            let view = member.view();
-            let others = view.members().iter().map(|member| &member.node.name);
-            for name in others.filter(|name| *name != member.name()) {
-                member.send(
-                    name,
-                    &format!("{}{PERIODS}", core.component),
-                    question.clone(),
-                );
-            }
-        }
+/// Sends the question about the periods of a shard to all other members, if it is due.
+pub(crate) fn ask_about_periods(member: &LocalMember, core: &Core) {
+    let Some(question) = core.lock().intents.poll_ask(Instant::now()) else {
+        return;
+    };
+    let (view, channel) = (member.view(), format!("{}{PERIODS}", core.component));
+    let others = view.members().iter().map(|member| &member.node.name);
+    for name in others.filter(|name| *name != member.name()) {
+        member.send(name, &channel, question.clone());
     }
 }
 

@@ -8,12 +8,14 @@
 //! | `liveness.rs` | tells a busy agent from a stuck one |
 //! | `leaving.rs` | the deadline of a member that leaves, and the data that it leaves behind |
 //! | `shards.rs`, `shard.rs`, `key_changes.rs` | the keys of each component, with those to start and to stop |
+//! | `changed_shards.rs` | the shards at which the driver has to look |
 //! | `sharing.rs`, `zone_labels.rs` | whether members divide these keys, and the labels that name the zone of a target |
 //! | `notes.rs`, `load.rs`, `finished_work.rs` | the last activity and the cost of each key |
 //! | `history.rs`, `deaths.rs` | the latest changes in the cluster, and the members that have died |
 
 pub(crate) mod admission;
 pub(crate) mod alone;
+pub(crate) mod changed_shards;
 pub(crate) mod deaths;
 pub(crate) mod finished_work;
 pub(crate) mod flags;

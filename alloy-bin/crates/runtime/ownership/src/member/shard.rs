@@ -15,6 +15,7 @@ use alloy_system::BoxFuture;
 use bytes::Bytes;
 use tokio::sync::{Notify, mpsc};
 
+use super::changed_shards::ChangedShards;
 use super::notes::Notes;
 use super::sharing::Sharing;
 use crate::intents::Intents;
@@ -105,8 +106,8 @@ pub(crate) struct Core {
     turn: Notify,
     /// Notified when something has changed that records wait for.
     pub(crate) changed: Notify,
-    /// Notified when there may be a message to send or a new deadline.
-    pub(crate) work: Arc<Notify>,
+    /// Gets the component when there may be a message to send or a new deadline.
+    work: Arc<ChangedShards>,
     /// True if the component has dropped its shard.
     pub(crate) is_gone: AtomicBool,
 }
@@ -130,7 +131,7 @@ impl Core {
         component: &str,
         sharing: Sharing,
         handover: Handover,
-        work: Arc<Notify>,
+        work: Arc<ChangedShards>,
     ) -> Self {
         let inner = Inner {
             handover,
@@ -198,7 +199,7 @@ impl Core {
         if !inner.turns.is_empty() {
             self.turn.notify_one();
         }
-        self.work.notify_one();
+        self.work.add(&self.component);
         result
     }
 
@@ -459,7 +460,7 @@ impl Keeper {
         let has_new_deadline = inner.handover.poll_deadline() != deadline;
         drop(inner);
         if has_new_deadline {
-            self.core.work.notify_one();
+            self.core.work.add(&self.core.component);
         }
         self.core.changed.notify_waiters();
     }

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use alloy_cluster::membership::Hint;
 use alloy_cluster::{Handover, HandoverOptions, Member, Phase, Rendezvous, View};
-use tokio::sync::Notify;
 
+use super::changed_shards::ChangedShards;
 use super::local::LocalMember;
 use super::shard::{Core, Shard};
 use super::sharing::Sharing;
@@ -27,7 +27,7 @@ pub(crate) struct Shards {
     /// The last shard of each component, including removed components, because logs may still have
     /// records of theirs.
     last: Mutex<ByComponent>,
-    work: Arc<Notify>,
+    work: Arc<ChangedShards>,
     /// The number of endpoints that have asked about the shared files of these shards.
     endpoints: AtomicUsize,
 }
@@ -74,14 +74,12 @@ impl Shards {
     }
 
     pub(crate) fn find(&self, component: &str) -> Option<Arc<Core>> {
-        let core = lock(&self.by_component).get(component).cloned();
-        core.filter(|core| !core.is_gone.load(Ordering::Relaxed))
+        find_in(&self.by_component, component)
     }
 
     /// Finds a shard or a placement.
     pub(crate) fn find_group(&self, name: &str) -> Option<Arc<Core>> {
-        self.find(name)
-            .or_else(|| existing(&self.placements).get(name).cloned())
+        self.find(name).or_else(|| find_in(&self.placements, name))
     }
 
     /// Finds the last shard of a component, also after the component is removed.
@@ -142,7 +140,12 @@ impl Shards {
 
     /// Waits until a handover may have a message to send or a new deadline.
     pub(crate) async fn changed(&self) {
-        self.work.notified().await;
+        self.work.wait().await;
+    }
+
+    /// Returns the components of those handovers, each change once.
+    pub(crate) fn take_changed(&self) -> Vec<Arc<str>> {
+        self.work.take()
     }
 
     /// Returns a number that no other endpoint has.
@@ -175,6 +178,11 @@ impl Shards {
         });
         Arc::new(View::new(view.epoch(), me.collect()))
     }
+}
+
+fn find_in(shards: &Mutex<ByComponent>, component: &str) -> Option<Arc<Core>> {
+    let core = lock(shards).get(component).cloned();
+    core.filter(|core| !core.has_ended())
 }
 
 /// Locks the shards, and removes those whose components are gone.

@@ -15,6 +15,7 @@ mod founding;
 mod logs;
 mod pauses;
 mod relay;
+mod turns;
 
 /// The limit for each wait; a longer wait means that the test hangs.
 const PATIENCE: Duration = Duration::from_secs(10);
