@@ -19,7 +19,7 @@ fn put_json(out: &mut String, json: &Value) {
         // Whole numbers keep all digits. A float would lose some beyond 2^53.
         Value::Number(number) if number.is_i64() || number.is_u64() => _ = write!(out, "{number}"),
         Value::Number(number) => out.push_str(&go_number(number.as_f64().unwrap_or_default())),
-        Value::String(text) => put_string(out, text),
+        Value::String(text) => put_go_string(out, text),
         Value::Array(elements) => {
             for (index, element) in elements.iter().enumerate() {
                 out.push(if index == 0 { '[' } else { ',' });
@@ -31,7 +31,7 @@ fn put_json(out: &mut String, json: &Value) {
             let sorted: BTreeMap<_, _> = fields.iter().collect();
             for (index, (name, value)) in sorted.iter().enumerate() {
                 out.push(if index == 0 { '{' } else { ',' });
-                put_string(out, name);
+                put_go_string(out, name);
                 out.push(':');
                 put_json(out, value);
             }
@@ -55,10 +55,17 @@ pub fn go_number(number: f64) -> String {
     }
 }
 
-fn put_string(out: &mut String, text: &str) {
+/// Appends a string as [`go_json`] writes it.
+pub fn put_go_string(out: &mut String, text: &str) {
     out.push('"');
-    for character in text.chars() {
-        match character {
+    let mut rest = text;
+    while let Some(at) = rest
+        .bytes()
+        .position(|byte| MAY_NEED_ESCAPE[usize::from(byte)])
+    {
+        out.push_str(&rest[..at]);
+        let mut characters = rest[at..].chars();
+        match characters.next().expect("a character begins there") {
             '"' => out.push_str("\\\""),
             '\\' => out.push_str("\\\\"),
             '\n' => out.push_str("\\n"),
@@ -66,11 +73,44 @@ fn put_string(out: &mut String, text: &str) {
             '\t' => out.push_str("\\t"),
             '\u{8}' => out.push_str("\\b"),
             '\u{c}' => out.push_str("\\f"),
-            '<' | '>' | '&' | '\u{2028}' | '\u{2029}' | '\0'..='\x1f' => {
+            character @ ('\0'..='\x7f' | '\u{2028}' | '\u{2029}') => {
                 let _ = write!(out, "\\u{:04x}", character as u32);
             }
             other => out.push(other),
         }
+        rest = characters.as_str();
     }
+    out.push_str(rest);
     out.push('"');
+}
+
+/// True for the first byte of each character that is escaped. U+2028 and U+2029 share 0xe2 with other characters.
+const MAY_NEED_ESCAPE: [bool; 256] = {
+    let (mut table, mut byte) = ([false; 256], 0);
+    while byte < table.len() {
+        table[byte] = matches!(
+            byte as u8,
+            0..0x20 | b'"' | b'\\' | b'<' | b'>' | b'&' | 0xe2
+        );
+        byte += 1;
+    }
+    table
+};
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn strings_are_escaped_as_in_go() {
+        let text = "a\"\\\n\r\t\u{8}\u{c}\0\x1f\x7f<>&é€\u{2027}\u{2028}\u{2029}z";
+        let expected = concat!(
+            r#""a\"\\\n\r\t\b\f\u0000\u001f"#,
+            "\x7f",
+            r"\u003c\u003e\u0026",
+            "é€\u{2027}",
+            r#"\u2028\u2029z""#
+        );
+        assert_eq!(go_json(&text.into()), expected);
+    }
 }

@@ -86,7 +86,7 @@ pub use exposition::{ParseError, TextFormat, TextParser, parse_text, parse_text_
 pub use exposition_protobuf::{
     Histograms, ProtobufError, ProtobufParser, parse_protobuf, parse_protobuf_into,
 };
-pub use go_json::{go_json, go_number};
+pub use go_json::{go_json, go_number, put_go_string};
 pub use json_text::{lenient_json, mended_json};
 pub use label_float::write_float as write_label_float;
 pub use line_list::{LineList, join_streams};

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{Arc, LazyLock};
 
+use aho_corasick::{AhoCorasick, AhoCorasickKind, BuildError};
 use regex::{Captures, Regex, RegexBuilder};
 
 use super::gitleaks::Allowlist;
@@ -256,6 +257,9 @@ const RULES: &[(&str, &[&str], &str)] = &[
 /// The rule for values whose name says that they are secret. Its groups are the name and the value.
 pub(super) const GENERIC: &str = "generic-api-key";
 
+/// The size of all keywords up to which they get the fastest automaton. It takes up to 1 KiB for each of their bytes.
+const DFA_KEYWORD_BYTES_MAX: usize = 8 << 10;
+
 /// A rule with its compiled expression.
 #[derive(Clone)]
 pub(super) struct Rule {
@@ -284,8 +288,12 @@ pub(super) enum Secret {
 /// The rules of a filter. Earlier ones have priority.
 pub(super) struct Rules {
     all: Vec<Rule>,
-    /// Matches the lines that some rule searches. Most lines need no more than this search.
-    any: Regex,
+    /// Finds the keywords of all rules. Most lines need no more than this search.
+    keywords: AhoCorasick,
+    /// The index of the rule for each keyword.
+    owners: Vec<usize>,
+    /// The indices of the rules without keywords.
+    unconditional: Vec<usize>,
 }
 
 /// A secret in a line.
@@ -330,37 +338,37 @@ pub(super) fn is_type(name: &str) -> bool {
 }
 
 impl Rules {
-    pub(super) fn new(all: Vec<Rule>) -> Result<Self, regex::Error> {
-        let keywords: Vec<String> = all
-            .iter()
-            .flat_map(|rule| &rule.keywords)
-            .map(|word| regex::escape(word))
-            .collect();
-        let searches_all = all.iter().any(|rule| rule.keywords.is_empty());
-        let any = if searches_all {
-            String::new()
-        } else {
-            format!("(?i:{})", keywords.join("|"))
-        };
+    pub(super) fn new(all: Vec<Rule>) -> Result<Self, BuildError> {
+        let (mut words, mut owners, mut unconditional) = (Vec::new(), Vec::new(), Vec::new());
+        for (index, rule) in all.iter().enumerate() {
+            words.extend(&rule.keywords);
+            owners.resize(words.len(), index);
+            unconditional.extend(rule.keywords.is_empty().then_some(index));
+        }
+        let bytes: usize = words.iter().map(|word| word.len()).sum();
+        let keywords = AhoCorasick::builder()
+            .ascii_case_insensitive(true)
+            .kind((bytes <= DFA_KEYWORD_BYTES_MAX).then_some(AhoCorasickKind::DFA))
+            .build(words)?;
         Ok(Rules {
             all,
-            any: RegexBuilder::new(&any).size_limit(64 << 20).build()?,
+            keywords,
+            owners,
+            unconditional,
         })
     }
 
     /// Returns the secrets in a line, in their order. They do not overlap.
     pub(super) fn find(&self, line: &str) -> Vec<Finding<'_>> {
-        if !self.any.is_match(line) {
-            return Vec::new();
+        let mut candidates = self.unconditional.clone();
+        for keyword in self.keywords.find_overlapping_iter(line) {
+            let owner = self.owners[keyword.pattern().as_usize()];
+            if let Err(place) = candidates.binary_search(&owner) {
+                candidates.insert(place, owner);
+            }
         }
         let mut found: BTreeMap<usize, Finding<'_>> = BTreeMap::new();
-        let lower = line.to_ascii_lowercase();
-        for rule in &self.all {
-            if !rule.keywords.is_empty()
-                && !rule.keywords.iter().any(|keyword| lower.contains(keyword))
-            {
-                continue;
-            }
+        for rule in candidates.into_iter().map(|index| &self.all[index]) {
             // Whether an exception matches the line is the same for all of its secrets.
             let mut lines = None;
             for captures in rule.regex.captures_iter(line) {

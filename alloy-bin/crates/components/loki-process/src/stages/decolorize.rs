@@ -1,5 +1,6 @@
 //! `stage.decolorize`: removes the control sequences that colour text on a terminal.
 
+use std::borrow::Cow;
 use std::sync::LazyLock;
 
 use super::line::{Line, text};
@@ -12,8 +13,12 @@ static SEQUENCES: LazyLock<regex::Regex> = LazyLock::new(|| {
 });
 
 pub(super) fn apply(line: &mut Line<'_>) {
-    if line.text.contains(&0x1b) || line.text.windows(2).any(|pair| pair == [0xc2, 0x9b]) {
-        let plain = SEQUENCES.replace_all(&text(&line.text), "").into_owned();
+    // Each sequence has one of these bytes. U+009B ends with the second.
+    if memchr::memchr2(0x1b, 0x9b, &line.text).is_none() {
+        return;
+    }
+    let whole = text(&line.text);
+    if let Cow::Owned(plain) = SEQUENCES.replace_all(&whole, "") {
         line.text = plain.into();
     }
 }

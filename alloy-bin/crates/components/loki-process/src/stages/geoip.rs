@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
+use bytes::Bytes;
 use serde_json::Value as Document;
 
 use super::Json;
+use super::json_node::Node;
 use super::line::{Line, Value};
 use alloy_go_compat::network::parse_ip;
 
@@ -125,7 +127,7 @@ impl GeoIp {
             line.extracted.set(*name, value);
         }
         if let Some(lookups) = &self.lookups {
-            lookups.extract(&record, line);
+            lookups.extract(&Node::of(&record), &Bytes::new(), line);
         }
         true
     }

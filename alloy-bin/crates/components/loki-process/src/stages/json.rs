@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use regex::Regex;
-use serde::de::{Deserializer as _, IgnoredAny, MapAccess, Visitor};
-use serde_json::Value as Document;
 
 use super::jmespath;
+use super::json_node::Node;
 use super::line::{Line, SELECTED_MAX, Value, input, text};
 use alloy_formats::{go_json, mended_json};
 
@@ -74,80 +74,54 @@ impl Json {
 
     /// Returns true if the line is a JSON object.
     pub(super) fn apply<'p>(&'p self, line: &mut Line<'p>) -> Result<bool, Malformed> {
-        let object = self.read(line)?;
-        if let Some(object) = &object {
-            self.extract(object, line);
-        }
-        Ok(object.is_some())
+        self.apply_if(line, |_| true)
     }
 
-    /// Returns the JSON object in the line, with only the needed fields, or `None` if there is no
-    /// object.
-    pub(super) fn read(&self, line: &Line<'_>) -> Result<Option<Document>, Malformed> {
+    /// Does the same as `apply`, but leaves a line alone whose object is not wanted. That object has only the needed fields.
+    pub(super) fn apply_if<'p>(
+        &'p self,
+        line: &mut Line<'p>,
+        is_wanted: fn(&Node<'_>) -> bool,
+    ) -> Result<bool, Malformed> {
         let Some(input) = input(line, self.source.as_deref()) else {
-            return Ok(None);
+            return Ok(false);
         };
-        let object = self.parse(&text(&input)).or_else(|| {
-            let mended = mended_json(&input)?;
-            self.parse(&text(&mended))
-        });
-        if object.is_none() && self.drop_malformed {
-            Err(Malformed)
-        } else {
-            Ok(object)
+        let mut read = |json: &[u8]| {
+            let json = text(json);
+            let object = Node::parse(&json, self.fields.as_deref());
+            let object = object.filter(|node| matches!(node, Node::Object(_) | Node::Null))?;
+            let is_wanted = is_wanted(&object);
+            if is_wanted {
+                self.extract(&object, &input, line);
+            }
+            Some(is_wanted)
+        };
+        match read(&input).or_else(|| read(&mended_json(&input)?)) {
+            None if self.drop_malformed => Err(Malformed),
+            is_wanted => Ok(is_wanted == Some(true)),
         }
     }
 
-    pub(super) fn extract<'p>(&'p self, object: &Document, line: &mut Line<'p>) {
+    /// Evaluates the expressions on an object. Texts that are slices of `input` are not copied.
+    pub(super) fn extract<'p>(&'p self, object: &Node<'_>, input: &Bytes, line: &mut Line<'p>) {
         for (name, expression) in &self.expressions {
-            if let Some(value) = expression.search(object) {
+            if let Some(value) = expression.search(object, input) {
                 line.extracted.set(name.as_str(), value);
             }
         }
-        if let (Some(regex), Some(fields)) = (&self.regex, object.as_object()) {
-            let selected = fields.iter().filter(|(name, _)| regex.is_match(name));
-            for (name, field) in selected.take(SELECTED_MAX) {
-                line.extracted.set(name.clone(), value(field));
+        if let Some(regex) = &self.regex {
+            let mut selected = BTreeMap::new();
+            for (name, field) in object
+                .fields()
+                .iter()
+                .filter(|(name, _)| regex.is_match(name))
+            {
+                selected.insert(&**name, field);
+            }
+            for (name, field) in selected.into_iter().take(SELECTED_MAX) {
+                line.extracted.set(name.to_owned(), value(field, input));
             }
         }
-    }
-
-    fn parse(&self, text: &str) -> Option<Document> {
-        let Some(fields) = &self.fields else {
-            let value: Document = serde_json::from_str(text).ok()?;
-            return (value.is_object() || value.is_null()).then_some(value);
-        };
-        let mut reader = serde_json::Deserializer::from_str(text);
-        let object = reader.deserialize_any(Fields(fields)).ok()?;
-        reader.end().ok()?;
-        Some(object)
-    }
-}
-
-/// Deserializes only some fields of an object.
-struct Fields<'a>(&'a [String]);
-
-impl<'de> Visitor<'de> for Fields<'_> {
-    type Value = Document;
-
-    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.write_str("an object")
-    }
-
-    fn visit_unit<E>(self) -> Result<Document, E> {
-        Ok(Document::Null)
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Document, A::Error> {
-        let mut object = serde_json::Map::new();
-        while let Some(name) = map.next_key::<std::borrow::Cow<'de, str>>()? {
-            if self.0.iter().any(|field| *field == name) {
-                object.insert(name.into_owned(), map.next_value()?);
-            } else {
-                map.next_value::<IgnoredAny>()?;
-            }
-        }
-        Ok(Document::Object(object))
     }
 }
 
@@ -170,31 +144,37 @@ impl Expression {
     }
 
     /// Evaluates the expression. Returns `None` if it requests an impossible operation.
-    fn search(&self, object: &Document) -> Option<Value> {
+    fn search(&self, object: &Node<'_>, input: &Bytes) -> Option<Value> {
         match self {
             Expression::Path(path) => {
                 let found = path.iter().try_fold(object, |value, name| value.get(name));
-                Some(found.map_or(Value::Null, value))
+                Some(found.map_or(Value::Null, |found| value(found, input)))
             }
             Expression::Query(query) => {
                 let found = query.search(object).ok()?;
-                Some(value(&serde_json::to_value(&*found).ok()?))
+                Some(value(
+                    &Node::of(&serde_json::to_value(&*found).ok()?),
+                    input,
+                ))
             }
         }
     }
 }
 
 /// Converts a JSON value. Scalars keep their type, and everything else becomes JSON text.
-fn value(json: &Document) -> Value {
+fn value(json: &Node<'_>, input: &Bytes) -> Value {
     match json {
-        Document::Null => Value::Null,
-        Document::Bool(value) => Value::Bool(*value),
-        Document::Number(number) => match whole(number) {
+        Node::Null => Value::Null,
+        Node::Bool(value) => Value::Bool(*value),
+        Node::Number(number) => match whole(number) {
             Some(number) => Value::Integer(number),
             None => Value::Number(number.as_f64().unwrap_or_default()),
         },
-        Document::String(text) => Value::copy(text),
-        other => Value::Text(go_json(other).into()),
+        Node::Text(text) => Value::found_in(input, text),
+        other => {
+            let document = serde_json::to_value(other).expect("all names are texts");
+            Value::Text(go_json(&document).into())
+        }
     }
 }
 

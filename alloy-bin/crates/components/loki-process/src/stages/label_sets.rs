@@ -3,6 +3,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use foldhash::fast::RandomState;
 use twox_hash::XxHash3_64;
 
 use alloy_formats::telemetry::Labels;
@@ -10,10 +11,10 @@ use alloy_formats::telemetry::Labels;
 /// The label sets of one batch.
 #[derive(Default)]
 pub(super) struct LabelSets {
-    known: HashSet<Labels>,
+    known: HashSet<Labels, RandomState>,
     /// The changes of label sets, by the hash of the old set and the changed label. Each entry
     /// keeps the old set, so that no other set gets its address.
-    changes: HashMap<u64, Change>,
+    changes: HashMap<u64, Change, RandomState>,
 }
 
 struct Change {

@@ -1,6 +1,7 @@
 //! The stages that set labels, metadata or the tenant of a line: `labels`, `static_labels`,
 //! `label_drop`, `label_keep`, `structured_metadata`, `tenant`.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use regex::Regex;
@@ -113,36 +114,36 @@ impl Mapping {
         sets: &mut LabelSets,
         mut tally: Tally<'_>,
     ) {
-        let mut found: Vec<(String, String)> = Vec::new();
+        let mut found: Vec<(&str, Cow<'_, str>)> = Vec::new();
         for (name, source) in &self.pairs {
             let value = line
                 .extracted
                 .text(source)
                 .filter(|value| !value.is_empty());
             tally.count(value.is_some() || line.labels.get(source).is_some());
-            found.extend(value.map(|value| (name.clone(), value.into_owned())));
+            found.extend(value.map(|value| (name.as_str(), value)));
         }
         if self.regex.is_some() {
             let named = found.len();
             for name in line.extracted.names().filter(|name| self.selects(name)) {
                 let value = line.extracted.text(name).filter(|value| !value.is_empty());
-                found.extend(value.map(|value| (name.to_owned(), value.into_owned())));
+                found.extend(value.map(|value| (name, value)));
             }
             let labels = line.labels.iter().filter(|(name, _)| self.selects(name));
-            found.extend(labels.map(|(name, value)| (name.to_owned(), value.to_owned())));
+            found.extend(labels.map(|(name, value)| (name, value.into())));
             tally.count(found.len() > named);
         }
         let moved = self
             .pairs
             .iter()
             .filter_map(|(name, source)| Some((name, line.labels.get(source)?)));
-        found.extend(moved.map(|(name, value)| (name.clone(), value.to_owned())));
+        found.extend(moved.map(|(name, value)| (name.as_str(), value.into())));
         if found.is_empty() {
             return;
         }
         let before = line.metadata.iter().flat_map(Labels::iter);
         let all = before
-            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .map(|(name, value)| (name, value.into()))
             .chain(found);
         line.metadata = Some(Labels::new(all));
         let is_moved = |label: &str| {

@@ -37,6 +37,9 @@ pub(super) struct Extracted<'p> {
 /// with all others, so a line with a million keys would stop the pipeline.
 pub(super) const SELECTED_MAX: usize = 1000;
 
+/// The number of values for which a line gets room at once. The format of an access log has about as many.
+const PAIRS_USUAL: usize = 10;
+
 /// An extracted value.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Value {
@@ -114,7 +117,12 @@ impl<'p> Extracted<'p> {
         let name = name.into();
         match self.pairs.iter_mut().find(|(other, _)| *other == name) {
             Some((_, old)) => *old = Some(value),
-            None => self.pairs.push((name, Some(value))),
+            None => {
+                if self.pairs.is_empty() {
+                    self.pairs.reserve(PAIRS_USUAL);
+                }
+                self.pairs.push((name, Some(value)));
+            }
         }
     }
 
@@ -140,6 +148,17 @@ impl Value {
     pub(super) fn copy(text: &str) -> Self {
         Value::Text(Bytes::copy_from_slice(text.as_bytes()))
     }
+
+    /// Returns a text that a stage has found in its input. It is copied only if it is no slice of these bytes, for example
+    /// because it had escapes.
+    pub(super) fn found_in(input: &Bytes, text: &str) -> Self {
+        let (outer, inner) = (input.as_ptr_range(), text.as_bytes().as_ptr_range());
+        if outer.start <= inner.start && inner.end <= outer.end {
+            Value::Text(input.slice_ref(text.as_bytes()))
+        } else {
+            Value::copy(text)
+        }
+    }
 }
 
 impl<'a> FieldValue<'a> {
@@ -147,7 +166,7 @@ impl<'a> FieldValue<'a> {
     pub(super) fn text(self) -> Option<Cow<'a, str>> {
         Some(match self {
             FieldValue::Label(text) => Cow::Borrowed(text),
-            FieldValue::Value(Value::Text(text)) => String::from_utf8_lossy(text),
+            FieldValue::Value(Value::Text(bytes)) => text(bytes),
             FieldValue::Value(Value::Number(number)) => Cow::Owned(number.to_string()),
             FieldValue::Value(Value::Integer(number)) => Cow::Owned(number.to_string()),
             FieldValue::Value(Value::Bool(true)) => Cow::Borrowed("true"),
@@ -178,5 +197,6 @@ pub(super) fn input(line: &Line<'_>, source: Option<&str>) -> Option<Bytes> {
 /// Converts bytes to text. The sources ensure that lines are UTF-8; invalid bytes are replaced
 /// nevertheless.
 pub(super) fn text(bytes: &[u8]) -> Cow<'_, str> {
-    String::from_utf8_lossy(bytes)
+    // The lossy conversion reads byte by byte.
+    simdutf8::basic::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed)
 }

@@ -5,7 +5,6 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use regex::Regex;
 
 use super::line::{Line, SELECTED_MAX, Value, input, text};
@@ -60,21 +59,13 @@ impl Logfmt {
             if name.is_none() && !is_selected {
                 continue;
             }
-            // Most values are slices of the line, which need no copy.
-            let begin = (value.as_ptr() as usize).wrapping_sub(input.as_ptr() as usize);
-            let bytes = match &value {
-                Cow::Borrowed(value) if begin + value.len() <= input.len() => {
-                    input.slice(begin..begin + value.len())
-                }
-                value => Bytes::copy_from_slice(value.as_bytes()),
-            };
+            let value = Value::found_in(&input, &value);
             if is_selected {
                 selected += 1;
-                line.extracted
-                    .set(key.to_owned(), Value::Text(bytes.clone()));
+                line.extracted.set(key.to_owned(), value.clone());
             }
             if let Some(name) = name {
-                line.extracted.set(name.as_str(), Value::Text(bytes));
+                line.extracted.set(name.as_str(), value);
             }
             is_found = true;
         }

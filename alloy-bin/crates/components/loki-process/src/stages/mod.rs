@@ -11,6 +11,8 @@
 //! | `cri.rs`, `docker.rs` | the formats of container runtimes, without a copy of the text |
 //! | `json.rs`, `logfmt.rs`, `regex.rs`, `pattern.rs` | text -> extracted values |
 //! | `groups.rs` | regular expressions whose groups may have the same name |
+//! | `group_search.rs` | the groups of an expression that begins or ends with `.*` |
+//! | `json_node.rs` | a JSON value whose texts are slices of the line |
 //! | `searches.rs` | the things that each stage looks for in a line, and the counts of the results |
 //! | `geoip.rs` | an address -> its place and network |
 //! | `jmespath.rs` | the functions of JMESPath expressions |
@@ -45,10 +47,12 @@ mod drop;
 mod edit;
 mod equal_times;
 mod geoip;
+mod group_search;
 mod groups;
 mod jmespath;
 mod join;
 mod json;
+mod json_node;
 mod label_sets;
 mod labels;
 mod limit;

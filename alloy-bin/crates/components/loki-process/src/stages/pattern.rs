@@ -3,7 +3,6 @@
 use super::label_sets::LabelSets;
 use super::labels::is_label_name;
 use super::line::{Line, Value, input, text};
-use super::regex::slice;
 
 /// The stage's arguments.
 #[derive(Debug, Clone)]
@@ -95,7 +94,7 @@ impl Pattern {
                     line.labels = sets.with(&line.labels, name, &whole[at..end]);
                 }
                 line.extracted
-                    .set(name.as_str(), Value::Text(slice(&input, &whole, at..end)));
+                    .set(name.as_str(), Value::found_in(&input, &whole[at..end]));
             }
             if found.is_none() {
                 return until.is_empty();

@@ -1,7 +1,6 @@
 //! `stage.regex`: the named groups of a regular expression in Go's syntax -> extracted values.
 
-use bytes::Bytes;
-
+use super::group_search::GroupSearch;
 use super::groups;
 use super::label_sets::LabelSets;
 use super::labels::is_label_name;
@@ -10,7 +9,9 @@ use super::line::{Line, Value, input, text};
 /// The stage's arguments.
 #[derive(Debug, Clone)]
 pub struct Regex {
-    regex: ::regex::Regex,
+    search: GroupSearch,
+    /// The index and the name of each group that has a name.
+    names: Vec<(usize, String)>,
     source: Option<String>,
     labels_from_groups: bool,
 }
@@ -32,7 +33,10 @@ impl Regex {
             return Err(format!("{name:?} is not a label's name"));
         }
         Ok(Regex {
-            regex,
+            search: GroupSearch::new(&regex)?,
+            names: groups::names(&regex)
+                .map(|(index, name)| (index, name.to_owned()))
+                .collect(),
             source,
             labels_from_groups,
         })
@@ -40,7 +44,7 @@ impl Regex {
 
     /// Returns true if the expression has a named group, without which the stage does nothing.
     pub(crate) fn extracts(&self) -> bool {
-        groups::names(&self.regex).next().is_some()
+        !self.names.is_empty()
     }
 
     /// Returns true if the expression matches.
@@ -49,26 +53,19 @@ impl Regex {
             return false;
         };
         let whole = text(&input);
-        let Some(found) = self.regex.captures(&whole) else {
+        let Some(found) = self.search.groups(&whole) else {
             return false;
         };
-        for (index, name) in groups::names(&self.regex) {
-            let range = found.get(index).map_or(0..0, |group| group.range());
+        for (index, name) in &self.names {
+            let group = found
+                .get_group(*index)
+                .map_or("", |group| &whole[group.range()]);
             if self.labels_from_groups {
-                line.labels = sets.with(&line.labels, name, &whole[range.clone()]);
+                line.labels = sets.with(&line.labels, name, group);
             }
             line.extracted
-                .set(name, Value::Text(slice(&input, &whole, range)));
+                .set(name.as_str(), Value::found_in(&input, group));
         }
         true
-    }
-}
-
-/// Returns a part of the text, as a slice of the original bytes unless invalid UTF-8 was replaced.
-pub(super) fn slice(bytes: &Bytes, text: &str, range: std::ops::Range<usize>) -> Bytes {
-    if std::ptr::eq(bytes.as_ptr(), text.as_ptr()) {
-        bytes.slice(range)
-    } else {
-        Bytes::copy_from_slice(&text.as_bytes()[range])
     }
 }

@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use foldhash::fast::RandomState;
 
 use super::carried::{self, Earlier, Updates};
 use super::census::StepCounts;
 use super::equal_times::Changes;
 use super::join::{Blocks, LINE_END};
+use super::json_node::Node;
 use super::label_sets::LabelSets;
 use super::limit::{Taken, Verdict};
 use super::line::{Extracted, Line, Value};
@@ -71,7 +73,7 @@ pub(super) struct Run<'p> {
     /// The batch that is processed, without its streams.
     whole: LogBatch,
     streams: Vec<(LogStream, Vec<usize>)>,
-    places: HashMap<usize, usize>,
+    places: HashMap<usize, usize, RandomState>,
     /// The lines whose time may be moved, each with its stream and its place in it.
     movable: Vec<(usize, usize)>,
     misread: Misread,
@@ -130,7 +132,7 @@ impl<'p> Run<'p> {
             memory: memory.collect(),
             whole: batch.with_streams(Vec::new()),
             streams: Vec::new(),
-            places: HashMap::new(),
+            places: HashMap::default(),
             movable: Vec::new(),
             misread: Misread::default(),
             failed: Misread::default(),
@@ -466,18 +468,11 @@ impl<'p> Run<'p> {
         let Step::Do(Stage::Json(json)) = &self.pipeline.steps[at + 1] else {
             return Docker::None;
         };
-        let Ok(Some(object)) = json.read(line) else {
-            return Docker::None;
-        };
-        if object
-            .get("log")
-            .and_then(|log| log.as_str())
-            .is_none_or(str::is_empty)
-        {
-            return Docker::None;
+        let has_log = |object: &Node<'_>| matches!(object.get("log"), Some(Node::Text(log)) if !log.is_empty());
+        match json.apply_if(line, has_log) {
+            Ok(true) => Docker::Extracted,
+            _ => Docker::None,
         }
-        json.extract(&object, line);
-        Docker::Extracted
     }
 
     fn is_within(&mut self, limit: &Limit, line: &Line<'_>, at: usize) -> bool {

@@ -7,6 +7,7 @@
 use std::collections::HashMap;
 
 use alloy_go_compat::time::TimeFormat;
+use foldhash::fast::RandomState;
 
 use super::carried::{Earlier, Updates};
 use super::line::Line;
@@ -48,7 +49,7 @@ pub enum OnFailure {
 /// The last time of each stream in the batch, and the lines that wait for the first one.
 pub(super) struct Clocks<'p> {
     earlier: Earlier<'p>,
-    last: HashMap<usize, (Labels, i64)>,
+    last: HashMap<usize, (Labels, i64), RandomState>,
     waiting: HashMap<usize, Vec<Line<'p>>>,
     /// The streams with waiting lines, in the order in which they appeared.
     order: Vec<usize>,
@@ -76,7 +77,7 @@ impl<'p> Clocks<'p> {
     pub(super) fn new(earlier: Earlier<'p>) -> Self {
         Clocks {
             earlier,
-            last: HashMap::new(),
+            last: HashMap::default(),
             waiting: HashMap::new(),
             order: Vec::new(),
         }
