@@ -242,6 +242,7 @@ pub(super) fn labels_len(series: &[u8]) -> usize {
     series.len() - rest.len()
 }
 
+#[inline]
 pub(super) fn put_label(out: &mut Vec<u8>, name: &[u8], value: &[u8]) {
     out.push(SERIES_LABELS);
     put_varint(

@@ -8,7 +8,7 @@ use std::collections::{HashMap, HashSet};
 use self::series::{Apart, Family, Series};
 use super::wire::{Fault, Fields};
 use crate::proto::{write_v1::write_request, write_v2::request};
-use crate::telemetry::{Extras, Labels, SampleBatch};
+use crate::telemetry::{Extras, LabelsRef, SampleBatch};
 
 /// The version of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -118,17 +118,23 @@ impl<'b> Reader<'b> {
             RemoteWriteVersion::Second => (Some(request::SYMBOLS), request::TIMESERIES),
         };
         // The table of symbols may be anywhere in the message.
+        let mut count = 0;
         for field in Fields::of(plain) {
             let (number, field) = field?;
+            count += usize::from(number == series);
             if Some(number) == symbols {
                 self.take(size_of::<&[u8]>())?;
                 self.symbols.push(field.bytes()?);
             }
         }
+        self.reserve(count, plain.len());
+        let (mut current, mut packed) = (Series::default(), Vec::new());
         for field in Fields::of(plain) {
             let (number, field) = field?;
             match (self.version, number) {
-                (_, number) if number == series => self.series(field.bytes()?)?,
+                (_, number) if number == series => {
+                    self.series(field.bytes()?, &mut current, &mut packed)?
+                }
                 (RemoteWriteVersion::First, write_request::METADATA) if self.with_metadata => {
                     let metadata = field.bytes()?;
                     self.take(metadata.len() + EXTRA_BYTES)?;
@@ -140,14 +146,29 @@ impl<'b> Reader<'b> {
         Ok(())
     }
 
-    /// Adds the samples of a series. An invalid series is left out.
-    fn series(&mut self, message: &'b [u8]) -> Result<(), RemoteWriteError> {
+    /// Gives each batch room for a little more than its share of the series, so that hardly any has to grow.
+    fn reserve(&mut self, series: usize, plain_bytes: usize) {
+        let lanes = self.batches.len();
+        let share = |all: usize| (all + all / 4) / lanes;
+        let series = series.min(self.left / (2 * SAMPLE_BYTES));
+        for batch in &mut self.batches {
+            batch.reserve(share(series), share(plain_bytes.min(self.left / 2)));
+        }
+    }
+
+    /// Adds the samples of a series. An invalid series is left out. All series use the memory of `series` and `packed`.
+    fn series(
+        &mut self,
+        message: &'b [u8],
+        series: &mut Series<'b>,
+        packed: &mut Vec<u8>,
+    ) -> Result<(), RemoteWriteError> {
         if message.len() > SMALL_SERIES_BYTES
             && Series::read_bytes(message, self.version) > self.left
         {
             return Err(RemoteWriteError::TooLarge(self.bytes_max));
         }
-        let series = Series::read(message, self.version, &self.symbols)?;
+        series.read(message, self.version, &self.symbols)?;
         let label_bytes = series.label_bytes();
         let samples = series.samples.len() + series.histograms.len();
         let encoded: usize = series
@@ -160,7 +181,7 @@ impl<'b> Reader<'b> {
                 .saturating_mul(SAMPLE_BYTES + label_bytes)
                 .saturating_add(label_bytes + encoded),
         )?;
-        let labels = match series.labels() {
+        let labels = match series.labels(packed) {
             Ok(labels) => labels,
             Err(fault) => {
                 self.written.fault.get_or_insert(fault);
@@ -170,9 +191,9 @@ impl<'b> Reader<'b> {
         let (exemplars, invalid) = series.exemplars();
         self.take(exemplars.len() * EXTRA_BYTES)?;
         self.written.lost_exemplars += invalid;
-        let lane = (labels.as_ref().fingerprint() % self.batches.len() as u64) as usize;
+        let lane = (labels.fingerprint() % self.batches.len() as u64) as usize;
         let before = self.batches[lane].len();
-        self.samples(lane, &labels, &series)?;
+        self.samples(lane, labels, series)?;
         let after = self.batches[lane].len();
         if !exemplars.is_empty() {
             if after > before {
@@ -181,16 +202,17 @@ impl<'b> Reader<'b> {
             } else {
                 self.apart.push(Apart {
                     lane,
-                    labels: labels.clone(),
+                    labels: labels.to_owned(),
                     exemplars,
                 });
             }
         }
         match series
             .family
+            .as_ref()
             .filter(|family| self.with_metadata && !family.is_empty())
         {
-            Some(family) => self.describe(lane, &labels, &family),
+            Some(family) => self.describe(lane, labels, family),
             None => Ok(()),
         }
     }
@@ -198,7 +220,7 @@ impl<'b> Reader<'b> {
     fn samples(
         &mut self,
         lane: usize,
-        labels: &Labels,
+        labels: LabelsRef<'_>,
         series: &Series<'b>,
     ) -> Result<(), RemoteWriteError> {
         let Reader {
@@ -206,14 +228,14 @@ impl<'b> Reader<'b> {
         } = self;
         let batch = &mut batches[lane];
         for (timestamp_ms, value) in &series.samples {
-            batch.push_labels(labels.as_ref());
+            batch.push_labels(labels);
             batch.push_value(*timestamp_ms, *value);
             written.samples += 1;
         }
         for histogram in &series.histograms {
             match series::histogram(histogram)? {
                 Ok((timestamp_ms, histogram)) => {
-                    batch.push_labels(labels.as_ref());
+                    batch.push_labels(labels);
                     batch.push_value(timestamp_ms, histogram.sum);
                     batch.add_extras(Extras {
                         histogram: Some(histogram),
@@ -233,7 +255,7 @@ impl<'b> Reader<'b> {
     fn describe(
         &mut self,
         lane: usize,
-        labels: &Labels,
+        labels: LabelsRef<'_>,
         family: &Family<'b>,
     ) -> Result<(), RemoteWriteError> {
         self.take(family.bytes() + EXTRA_BYTES)?;

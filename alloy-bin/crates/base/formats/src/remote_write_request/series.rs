@@ -3,8 +3,8 @@
 use super::{RemoteWriteError, RemoteWriteVersion};
 use crate::proto::write_v1::{exemplar, label, metric_metadata, sample, time_series};
 use crate::proto::write_v2;
-use crate::remote_write::histogram;
-use crate::telemetry::{Exemplar, Labels, Metadata, MetricType, NativeHistogram};
+use crate::remote_write::{histogram, put_label};
+use crate::telemetry::{Exemplar, Labels, LabelsRef, Metadata, MetricType, NativeHistogram};
 use crate::wire::{Field, Fields, varint};
 
 /// The maximum number of characters in the labels of an exemplar.
@@ -14,8 +14,11 @@ const EXEMPLAR_CHARACTERS_MAX: usize = 128;
 type Pair<'b> = (&'b [u8], &'b [u8]);
 
 /// A series that is not decoded completely yet.
+#[derive(Default)]
 pub(super) struct Series<'b> {
     pairs: Vec<Pair<'b>>,
+    /// The labels of 2.0, as references to symbols.
+    references: Vec<u64>,
     /// The samples: time in milliseconds, and value.
     pub(super) samples: Vec<(i64, f64)>,
     /// The encoded histograms.
@@ -67,12 +70,13 @@ impl<'b> Series<'b> {
         Fields::of(message).map_while(Result::ok).map(bytes).sum()
     }
 
-    /// Reads the fields of a series. References are looked up in `symbols`.
+    /// Replaces the content by the fields of another series. References are looked up in `symbols`.
     pub(super) fn read(
+        &mut self,
         message: &'b [u8],
         version: RemoteWriteVersion,
         symbols: &[&'b [u8]],
-    ) -> Result<Self, RemoteWriteError> {
+    ) -> Result<(), RemoteWriteError> {
         let is_first = version == RemoteWriteVersion::First;
         let (exemplars, histograms) = if is_first {
             (time_series::EXEMPLARS, time_series::HISTOGRAMS)
@@ -82,35 +86,30 @@ impl<'b> Series<'b> {
                 write_v2::time_series::HISTOGRAMS,
             )
         };
-        let (pairs, samples) = (Vec::new(), Vec::new());
-        let mut series = Series {
-            pairs,
-            samples,
-            histograms: Vec::new(),
-            exemplars: Vec::new(),
-            family: None,
-        };
-        let mut references = Vec::new();
+        self.pairs.clear();
+        self.references.clear();
+        self.samples.clear();
+        self.histograms.clear();
+        self.exemplars.clear();
+        self.family = None;
         for field in Fields::of(message) {
             let (number, field) = field?;
             match number {
-                time_series::LABELS if is_first => series.pairs.push(pair(field.bytes()?)?),
-                write_v2::time_series::LABELS_REFS => integers(field, &mut references)?,
-                time_series::SAMPLES => series.samples.push(sample(field.bytes()?)?),
+                time_series::LABELS if is_first => self.pairs.push(pair(field.bytes()?)?),
+                write_v2::time_series::LABELS_REFS => integers(field, &mut self.references)?,
+                time_series::SAMPLES => self.samples.push(sample(field.bytes()?)?),
                 write_v2::time_series::METADATA if !is_first => {
-                    series.family = Some(Family::read(field.bytes()?, symbols)?)
+                    self.family = Some(Family::read(field.bytes()?, symbols)?)
                 }
                 number if number == exemplars => {
-                    series
-                        .exemplars
+                    self.exemplars
                         .push(RawExemplar::read(field.bytes()?, is_first, symbols)?);
                 }
-                number if number == histograms => series.histograms.push(field.bytes()?),
+                number if number == histograms => self.histograms.push(field.bytes()?),
                 _ => {}
             }
         }
-        resolve(&references, symbols, &mut series.pairs)?;
-        Ok(series)
+        resolve(&self.references, symbols, &mut self.pairs)
     }
 
     /// Returns the size of all labels in bytes. References can make it far larger than the message.
@@ -123,31 +122,33 @@ impl<'b> Series<'b> {
             .sum()
     }
 
-    /// Returns the labels, or the reason why they are invalid.
-    pub(super) fn labels(&self) -> Result<Labels, String> {
-        let labels = labels(&self.pairs)?;
-        match labels.get("__name__") {
-            Some(_) => Ok(labels),
-            None => Err(format!("a series without a name: {labels:?}")),
+    /// Writes the labels into `packed` and returns them, or returns the reason why they are invalid.
+    pub(super) fn labels<'p>(&mut self, packed: &'p mut Vec<u8>) -> Result<LabelsRef<'p>, String> {
+        let labels = labels(&mut self.pairs, packed)?;
+        let is_name = |(name, value): &Pair<'_>| *name == b"__name__" && !value.is_empty();
+        if !self.pairs.iter().any(is_name) {
+            return Err(format!("a series without a name: {labels:?}"));
         }
+        Ok(labels)
     }
 
     /// Returns the valid exemplars, and the number of the others.
-    pub(super) fn exemplars(&self) -> (Vec<Exemplar>, u64) {
-        let exemplar = |raw: &RawExemplar<'_>| {
-            let labels = labels(&raw.pairs).ok()?;
+    pub(super) fn exemplars(&mut self) -> (Vec<Exemplar>, u64) {
+        let mut packed = Vec::new();
+        let exemplar = |raw: &mut RawExemplar<'_>| {
+            let labels = labels(&mut raw.pairs, &mut packed).ok()?;
             let characters = labels
                 .iter()
                 .map(|(name, value)| name.chars().count() + value.chars().count());
             let timestamp_ms = (raw.timestamp_ms != 0).then_some(raw.timestamp_ms);
             let exemplar = Exemplar {
-                labels: labels.clone(),
+                labels: labels.to_owned(),
                 value: raw.value,
                 timestamp_ms,
             };
             (characters.sum::<usize>() <= EXEMPLAR_CHARACTERS_MAX).then_some(exemplar)
         };
-        let valid: Vec<Exemplar> = self.exemplars.iter().filter_map(exemplar).collect();
+        let valid: Vec<Exemplar> = self.exemplars.iter_mut().filter_map(exemplar).collect();
         let others = (self.exemplars.len() - valid.len()) as u64;
         (valid, others)
     }
@@ -289,6 +290,7 @@ fn sample(message: &[u8]) -> Result<(i64, f64), RemoteWriteError> {
     Ok((timestamp_ms, value))
 }
 
+#[inline]
 fn pair(message: &[u8]) -> Result<Pair<'_>, RemoteWriteError> {
     let (mut name, mut value) = (&b""[..], &b""[..]);
     for field in Fields::of(message) {
@@ -340,24 +342,34 @@ fn resolve<'b>(
     Ok(())
 }
 
-/// Returns the labels as a set, or the reason why they are none. Labels without a value do not
-/// exist.
-fn labels(pairs: &[Pair<'_>]) -> Result<Labels, String> {
-    let text = |bytes| std::str::from_utf8(bytes);
-    let mut texts = Vec::with_capacity(pairs.len());
-    for (name, value) in pairs {
-        let (Ok(name), Ok(value)) = (text(name), text(value)) else {
-            let name = String::from_utf8_lossy(name);
+/// Sorts the pairs, and writes them into `packed` as a set. The error is the reason why they are none. Labels without a value
+/// do not exist.
+fn labels<'p>(pairs: &mut [Pair<'_>], packed: &'p mut Vec<u8>) -> Result<LabelsRef<'p>, String> {
+    let shown = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    for (name, value) in &*pairs {
+        if !is_text(name) || !is_text(value) {
+            let name = shown(name);
             return Err(format!("the label {name:?} or its value is not UTF-8"));
-        };
+        }
         if name.is_empty() {
+            let value = shown(value);
             return Err(format!("a label with the value {value:?} has no name"));
         }
-        texts.push((name, value));
     }
-    texts.sort_by_key(|(name, _)| *name);
-    match texts.windows(2).find(|pair| pair[0].0 == pair[1].0) {
-        Some(pair) => Err(format!("the label {:?} is there twice", pair[0].0)),
-        None => Ok(Labels::new(texts)),
+    // Most names differ in their first byte, so a call of `memcmp` would cost more than it saves.
+    if !pairs.is_sorted_by(|(one, _), (next, _)| one.iter().lt(*next)) {
+        pairs.sort_unstable();
+        if let Some([(name, _), _]) = pairs.array_windows().find(|[one, next]| one.0 == next.0) {
+            return Err(format!("the label {:?} is there twice", shown(name)));
+        }
     }
+    packed.clear();
+    for (name, value) in pairs.iter().filter(|(_, value)| !value.is_empty()) {
+        put_label(packed, name, value);
+    }
+    Ok(LabelsRef::from_packed(packed))
+}
+
+fn is_text(bytes: &[u8]) -> bool {
+    bytes.is_ascii() || std::str::from_utf8(bytes).is_ok()
 }

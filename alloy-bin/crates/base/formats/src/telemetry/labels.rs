@@ -13,6 +13,8 @@ use std::sync::Arc;
 
 use crate::proto::write_v1::{label, time_series};
 use crate::protobuf::tag::delimited;
+use crate::remote_write::put_label;
+use crate::wire::varint;
 
 /// An owned label set. It is sorted by name, and contains no duplicate names and no empty values.
 /// Clones, hashes and comparisons are cheap.
@@ -97,7 +99,6 @@ impl<'a> LabelsRef<'a> {
     /// Returns the pairs, sorted by name.
     pub fn iter(self) -> impl Iterator<Item = (&'a str, &'a str)> {
         let mut rest = self.0;
-        let text = |bytes| std::str::from_utf8(bytes).expect("only str is packed");
         std::iter::from_fn(move || {
             take_pair(&mut rest).map(|(name, value)| (text(name), text(value)))
         })
@@ -112,9 +113,9 @@ impl<'a> LabelsRef<'a> {
 
     /// Returns the value of the label with this name.
     pub fn get(self, name: &str) -> Option<&'a str> {
-        self.iter()
-            .find(|(other, _)| *other == name)
-            .map(|(_, value)| value)
+        self.iter_bytes()
+            .find(|(other, _)| *other == name.as_bytes())
+            .map(|(_, value)| text(value))
     }
 
     /// Returns a hash of the whole set, which is the same on every machine.
@@ -180,14 +181,11 @@ const VALUE: u8 = delimited(label::VALUE);
 
 /// Appends a pair in packed form.
 pub(super) fn push_pair(packed: &mut Vec<u8>, name: &str, value: &str) {
-    let of = |text: &str| 1 + length_len(text.len()) + text.len();
-    packed.push(PAIR);
-    push_length(packed, of(name) + of(value));
-    for (tag, text) in [(NAME, name), (VALUE, value)] {
-        packed.push(tag);
-        push_length(packed, text.len());
-        packed.extend_from_slice(text.as_bytes());
-    }
+    put_label(packed, name.as_bytes(), value.as_bytes());
+}
+
+fn text(bytes: &[u8]) -> &str {
+    std::str::from_utf8(bytes).expect("only UTF-8 is packed")
 }
 
 /// Returns the number of bytes that [`push_length`] writes.
@@ -205,6 +203,7 @@ fn push_length(packed: &mut Vec<u8>, mut length: usize) {
 
 /// Removes the next pair from `rest` and returns its name and value. Only data that this file has
 /// packed is ever read.
+#[inline]
 fn take_pair<'a>(rest: &mut &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
     if rest.is_empty() {
         return None;
@@ -213,6 +212,7 @@ fn take_pair<'a>(rest: &mut &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
     Some((take_bytes(rest), take_bytes(rest)))
 }
 
+#[inline]
 fn take_bytes<'a>(rest: &mut &'a [u8]) -> &'a [u8] {
     let length = take_length(rest);
     let (bytes, tail) = rest.split_at(length);
@@ -221,16 +221,10 @@ fn take_bytes<'a>(rest: &mut &'a [u8]) -> &'a [u8] {
 }
 
 /// Removes a tag and the length after it.
+#[inline]
 fn take_length(rest: &mut &[u8]) -> usize {
-    let mut length = 0;
-    for (index, byte) in rest[1..].iter().enumerate() {
-        length |= usize::from(byte & 0x7f) << (7 * index);
-        if byte & 0x80 == 0 {
-            *rest = &rest[index + 2..];
-            return length;
-        }
-    }
-    unreachable!("a length ends")
+    *rest = &rest[1..];
+    varint(rest).expect("a length ends") as usize
 }
 
 #[cfg(test)]

@@ -267,6 +267,12 @@ impl SampleBatch {
         }
     }
 
+    /// Makes room for so many further samples, and for so many bytes of their labels.
+    pub(crate) fn reserve(&mut self, samples: usize, label_bytes: usize) {
+        self.samples.reserve(samples);
+        self.packed.reserve(label_bytes);
+    }
+
     /// Moves the batch to another lane.
     pub fn set_lane(&mut self, lane: u64) {
         self.lane = lane;
@@ -410,7 +416,7 @@ impl SampleBatch {
     }
 
     /// Returns the samples, in order.
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = Sample<'_>> {
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = Sample<'_>> + Clone {
         let (whole, mut start) = (self.whole(), 0);
         whole.samples.iter().map(move |sample| {
             let end = sample.labels_end as usize;
