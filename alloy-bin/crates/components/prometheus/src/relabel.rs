@@ -164,13 +164,22 @@ impl Component for Relabel {
 #[async_trait]
 impl Consumer<SampleBatch> for Receiver {
     async fn consume(&self, batch: &SampleBatch) -> Result<(), ConsumeError> {
-        let now = self.now();
-        let kept = now.relabeler.relabel_known(batch, Instant::now());
-        if kept.is_empty() {
-            Ok(())
-        } else {
-            now.next.hand_on(&kept).await
-        }
+        self.consume_several(std::slice::from_ref(batch)).await
+    }
+
+    fn takes_all_or_none(&self) -> bool {
+        self.now().next.takes_all_or_none()
+    }
+
+    async fn consume_several(&self, batches: &[SampleBatch]) -> Result<(), ConsumeError> {
+        let (now, time) = (self.now(), Instant::now());
+        let relabel = |batch| now.relabeler.relabel_known(batch, time);
+        let kept: Vec<SampleBatch> = batches
+            .iter()
+            .map(relabel)
+            .filter(|kept| !kept.is_empty())
+            .collect();
+        now.next.hand_on_all(&kept).await
     }
 
     async fn durable(&self) {

@@ -249,6 +249,7 @@ impl Endpoints {
 impl Sink for Endpoints {
     const EXPORT: ExportType = ("receiver", export::metrics_receiver);
     const FLOW: Flow = Flow::FiltersAndStores;
+    const STORES_ALL_OR_NONE: bool = true;
     type Batch = SampleBatch;
     type Endpoint = EndpointState;
 

@@ -33,7 +33,13 @@ pub trait Consumer<B>: Send + Sync + 'static {
         false
     }
 
-    /// Accepts the batches of a source that [drops](crate::Attempt::Last) what is refused. An error stands for all of them.
+    /// True if [`Consumer::consume_several`] takes the batches as one, so that the contract of `consume` holds for it.
+    fn takes_all_or_none(&self) -> bool {
+        false
+    }
+
+    /// Accepts batches of different lanes. An error stands for all of them. So unless the consumer
+    /// [takes all or none](Consumer::takes_all_or_none), their source has to [drop](crate::Attempt::Last) what is refused.
     async fn consume_several(&self, batches: &[B]) -> Result<(), ConsumeError>
     where
         B: Sync,

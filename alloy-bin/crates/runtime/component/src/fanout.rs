@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
+use crate::values::consume;
 use crate::{Attempt, Branches, ConsumeError, Consumer, SeriesPath, Unfinished};
 use alloy_system::{Account, Reason, discard};
 
@@ -120,29 +121,40 @@ impl<B: Sync + 'static> Fanout<B> {
     /// Passes on a batch for a caller that can itself refuse the batch: all receivers take it, or none. See
     /// [`Branches::hand_on`].
     pub async fn hand_on(&self, batch: &B) -> Result<(), ConsumeError> {
-        let result = match &*self.receivers {
-            [only] => only.consume(batch).await,
-            all => {
-                self.branches
-                    .hand_on(|branch| all[branch].consume(batch))
-                    .await
-            }
-        };
-        // At the last attempt, a receiver that refuses the batch counts it as lost.
-        if result.is_ok() || Attempt::current() == Attempt::Last {
-            self.count(batch);
-        }
-        result
+        self.hand_on_as_one(std::slice::from_ref(batch)).await
     }
 
     /// Passes on a later part of what the caller has begun with [`Fanout::hand_on`]. This waits for room: after a
     /// refusal, the sender would repeat the first part too.
     pub async fn complete(&self, batch: &B) -> Result<(), ConsumeError> {
-        let result = self
-            .branches
-            .complete(|branch| self.receivers[branch].consume(batch))
-            .await;
-        result.inspect(|()| self.count(batch))
+        self.complete_all(std::slice::from_ref(batch)).await
+    }
+
+    /// True if all receivers take several batches as one; see [`Consumer::takes_all_or_none`].
+    pub fn takes_all_or_none(&self) -> bool {
+        let mut receivers = self.receivers.iter();
+        receivers.all(|receiver| receiver.takes_all_or_none())
+    }
+
+    /// Does the same as [`Fanout::hand_on`] for batches of different lanes. If the receivers cannot take them as one, only
+    /// the first can be refused.
+    pub async fn hand_on_all(&self, batches: &[B]) -> Result<(), ConsumeError> {
+        let Some(first) = self.parts(batches).next() else {
+            return Ok(());
+        };
+        self.hand_on_as_one(first).await?;
+        self.complete_all(&batches[first.len()..]).await
+    }
+
+    /// Does the same as [`Fanout::complete`] for batches of different lanes.
+    pub async fn complete_all(&self, batches: &[B]) -> Result<(), ConsumeError> {
+        for part in self.parts(batches) {
+            self.branches
+                .complete(|branch| consume(&*self.receivers[branch], part))
+                .await?;
+            part.iter().for_each(|batch| self.count(batch));
+        }
+        Ok(())
     }
 
     /// Offers the batch to each receiver once, for a source that drops what is refused. Returns the first error after
@@ -174,6 +186,28 @@ impl<B: Sync + 'static> Fanout<B> {
             .deliver(|branch| self.receivers[branch].consume(batch), refused)
             .await;
         self.count(batch);
+    }
+
+    /// Divides batches into the parts that the receivers take as one.
+    fn parts<'b>(&self, batches: &'b [B]) -> std::slice::Chunks<'b, B> {
+        let are_one = batches.len() > 1 && self.takes_all_or_none();
+        batches.chunks(if are_one { batches.len() } else { 1 })
+    }
+
+    async fn hand_on_as_one(&self, batches: &[B]) -> Result<(), ConsumeError> {
+        let result = match &*self.receivers {
+            [only] => consume(&**only, batches).await,
+            all => {
+                self.branches
+                    .hand_on(|branch| consume(&*all[branch], batches))
+                    .await
+            }
+        };
+        // At the last attempt, a receiver that refuses a batch counts it as lost.
+        if result.is_ok() || Attempt::current() == Attempt::Last {
+            batches.iter().for_each(|batch| self.count(batch));
+        }
+        result
     }
 
     /// Enters a batch that has left the component in its account.

@@ -108,6 +108,13 @@ impl<B: Shown + Sync + 'static> Consumer<B> for Gate<B> {
             .is_some_and(|consumer| consumer.takes_several())
     }
 
+    fn takes_all_or_none(&self) -> bool {
+        let inside = self.inside.borrow();
+        inside
+            .as_ref()
+            .is_some_and(|consumer| consumer.takes_all_or_none())
+    }
+
     async fn consume_several(&self, batches: &[B]) -> Result<(), ConsumeError> {
         self.take(batches).await
     }
@@ -187,7 +194,7 @@ impl<B: Shown + Sync + 'static> Consumer<B> for Gate<B> {
 }
 
 /// Offers one batch or several.
-fn consume<'a, B: Sync + 'static>(
+pub(crate) fn consume<'a, B: Sync + 'static>(
     consumer: &'a dyn Consumer<B>,
     batches: &'a [B],
 ) -> BoxFuture<'a, Result<(), ConsumeError>> {

@@ -34,6 +34,8 @@ pub trait Sink: Send + Sync + 'static {
     const EXPORT: ExportType;
     /// See [`Component::FLOW`].
     const FLOW: Flow = Flow::Stores;
+    /// See [`Consumer::takes_all_or_none`].
+    const STORES_ALL_OR_NONE: bool = false;
     /// The data that the sink takes.
     type Batch: Sync + 'static;
     /// The sink's own data for each endpoint.
@@ -142,6 +144,10 @@ impl<S: Sink> Consumer<S::Batch> for Input<S> {
 
     fn takes_several(&self) -> bool {
         self.0.stores_several()
+    }
+
+    fn takes_all_or_none(&self) -> bool {
+        S::STORES_ALL_OR_NONE
     }
 
     async fn consume_several(&self, batches: &[S::Batch]) -> Result<(), ConsumeError> {

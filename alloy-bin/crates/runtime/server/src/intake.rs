@@ -154,6 +154,11 @@ impl RequestMetrics {
         response
     }
 
+    /// Returns the number of requests that are being answered.
+    pub(crate) fn in_flight(&self) -> usize {
+        self.in_flight.load(Relaxed) as usize
+    }
+
     /// Writes the metrics. Their names begin with `prefix`.
     pub fn collect(&self, page: &mut Page, prefix: &str) {
         write_metrics! { page,

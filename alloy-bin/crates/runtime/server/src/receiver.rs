@@ -3,8 +3,9 @@
 //!
 //! After a 2xx, the consumers have accepted the data. After a 5xx, the sender has to keep it.
 
-use std::sync::Arc;
+use std::num::NonZero;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, LazyLock};
 
 use async_trait::async_trait;
 use axum::Router;
@@ -28,6 +29,10 @@ use alloy_system::memory::Reservation;
 /// The number of batches that can be forwarded at the same time. A series or stream always has the
 /// same lane, which keeps it in order.
 const LANES: usize = 8;
+
+/// The number of requests that can be processed at the same time.
+static PROCESSORS: LazyLock<usize> =
+    LazyLock::new(|| std::thread::available_parallelism().map_or(1, NonZero::get));
 
 /// The protocol of a push receiver, with its metrics and other state that lasts over reloads.
 pub trait PushApi: Collect + Default + 'static {
@@ -233,30 +238,41 @@ impl<A: PushApi> Push<A> {
         self.limits().in_time(work).await
     }
 
-    /// Forwards batches, each with its lane and the number of its items, which is added to `forwarded`.
+    /// Forwards batches of different lanes. `describe` returns the lane of a batch and the number of its items, which is added
+    /// to `forwarded`.
     ///
     /// If the first batch is refused, the request is refused and nothing was accepted. The others are
     /// offered until they are accepted: after a refusal, the sender would send the first one again.
     pub async fn forward<B: Sync + 'static>(
         &self,
         next: &Fanout<B>,
-        batches: Vec<(u64, usize, &B)>,
+        batches: &[B],
+        describe: fn(&B) -> (u64, usize),
         forwarded: &AtomicU64,
     ) -> Result<(), Refusal> {
-        for (place, (lane, items, batch)) in batches.into_iter().enumerate() {
-            let lane = self
-                .lanes()
-                .iter()
-                .position(|known| *known == lane)
-                .unwrap_or_default();
-            let _turn = self.intake.turns[lane].lock().await;
+        // Batches that go together take one write of a WAL. But they hold all their lanes, so each request that can run at
+        // the same time has to find others.
+        let parts = match next.takes_all_or_none() {
+            true => self.intake.requests.in_flight().clamp(1, *PROCESSORS),
+            false => LANES,
+        };
+        let parts = batches.chunks(batches.len().div_ceil(parts).max(1));
+        for (place, part) in parts.enumerate() {
+            let mut turns = Vec::with_capacity(part.len());
+            // IMPORTANT: all requests lock lanes in the same order.
+            for (lane, turn) in self.lanes().iter().zip(&self.intake.turns) {
+                if part.iter().any(|batch| describe(batch).0 == *lane) {
+                    turns.push(turn.lock().await);
+                }
+            }
             let taken = if place == 0 {
-                next.hand_on(batch).await
+                next.hand_on_all(part).await
             } else {
-                next.complete(batch).await
+                next.complete_all(part).await
             };
             taken.map_err(|error| self.refused(&error))?;
-            forwarded.fetch_add(items as u64, Relaxed);
+            let items = part.iter().map(|batch| describe(batch).1 as u64);
+            forwarded.fetch_add(items.sum(), Relaxed);
         }
         self.accepted();
         Ok(())

@@ -6,8 +6,8 @@ use prost::Message as _;
 
 use super::*;
 use crate::telemetry::{
-    CUSTOM_BUCKETS_SCHEMA, Exemplar, HistogramCounts, Metadata, MetricType, NativeHistogram,
-    ResetHint, STALE_NAN, Span,
+    CUSTOM_BUCKETS_SCHEMA, Exemplar, HistogramCounts, Labels, Metadata, MetricType,
+    NativeHistogram, ResetHint, STALE_NAN, Span,
 };
 use crate::{RemoteWrite2Encoder, RemoteWriteEncoder, Sends};
 

@@ -100,11 +100,9 @@ async fn take(
             dropped,
             wrong,
         } = shape.shape(streams, tenant.as_deref(), push.lanes(), first_ns);
-        let batches = batches
-            .values()
-            .map(|batch| (batch.lane, batch.len(), batch))
-            .collect();
-        push.forward(next, batches, &api.entries).await?;
+        let batches = Vec::from_iter(batches.into_values());
+        let describe = |batch: &LogBatch| (batch.lane, batch.len());
+        push.forward(next, &batches, describe, &api.entries).await?;
         if dropped > 0 {
             api.dropped.fetch_add(dropped, Relaxed);
             discard(&Reason::filtered("configuration"), dropped, "");

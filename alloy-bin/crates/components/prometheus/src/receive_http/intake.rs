@@ -103,10 +103,8 @@ async fn take(push: Arc<Push<RemoteWriteApi>>, request: Request) -> Result<Respo
         match shared {
             Some((shared, _)) => forward_to_owners(push, shared, batches).await?,
             None => {
-                let batches = batches
-                    .iter()
-                    .map(|batch| (batch.lane(), batch.len(), batch));
-                push.forward(&push.settings().next, batches.collect(), &api.samples)
+                let describe = |batch: &SampleBatch| (batch.lane(), batch.len());
+                push.forward(&push.settings().next, &batches, describe, &api.samples)
                     .await?;
             }
         }

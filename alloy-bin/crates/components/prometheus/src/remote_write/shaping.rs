@@ -27,6 +27,9 @@ use alloy_relabel::{CacheLimit, Relabeler};
 /// comes back later is relabeled again.
 const RELABEL_MEMORY: CacheLimit = CacheLimit::Age(Duration::from_secs(600));
 
+/// The size of an encoded series without its labels: three bytes for its tag and length, and 18 for a sample.
+const SAMPLE_BYTES: usize = 21;
+
 const OWN_SAMPLES: &str = "samples fit the record that was encoded from their series";
 
 /// The conversion for one endpoint.
@@ -381,7 +384,7 @@ impl Work<'_> {
     /// Prepares the request of at least one sample. None of them is a histogram.
     fn prepare<'s>(
         &self,
-        samples: impl Iterator<Item = Sample<'s>>,
+        samples: impl Iterator<Item = Sample<'s>> + Clone,
         metadata: &[Metadata],
     ) -> PreparedRequest {
         let (plain, _) = self.encode(samples, metadata);
@@ -395,13 +398,14 @@ impl Work<'_> {
     /// Returns the uncompressed request and the number of its samples.
     fn encode<'s>(
         &self,
-        samples: impl Iterator<Item = Sample<'s>>,
+        samples: impl Iterator<Item = Sample<'s>> + Clone,
         metadata: &[Metadata],
     ) -> (Vec<u8>, u32) {
-        let (metadata, mut plain) = (
-            if self.sends_metadata() { metadata } else { &[] },
-            Vec::new(),
-        );
+        let metadata = if self.sends_metadata() { metadata } else { &[] };
+        let bytes = samples
+            .clone()
+            .map(|sample| sample.labels.packed().len() + SAMPLE_BYTES);
+        let mut plain = Vec::with_capacity(bytes.sum());
         let items = match self.message {
             Message::First => self.shaping.first.encode(samples, &mut plain),
             Message::Second => self.shaping.second.encode(samples, metadata, &mut plain),

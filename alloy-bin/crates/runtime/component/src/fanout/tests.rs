@@ -151,3 +151,46 @@ async fn a_consumer_that_stays_closed_is_not_waited_for_forever() {
     assert!(fanout.hand_on(&2).await.is_err());
     assert_eq!(store.taken(), [1]);
 }
+
+/// A store that takes several batches as one, and counts the calls.
+struct Whole(Arc<Store>, AtomicUsize);
+
+#[async_trait]
+impl Consumer<u32> for Whole {
+    async fn consume(&self, batch: &u32) -> Result<(), ConsumeError> {
+        self.consume_several(&[*batch]).await
+    }
+
+    fn takes_all_or_none(&self) -> bool {
+        true
+    }
+
+    async fn consume_several(&self, batches: &[u32]) -> Result<(), ConsumeError> {
+        self.1.fetch_add(1, Relaxed);
+        self.0.consume(&batches[0]).await?;
+        self.0.taken.lock().unwrap().extend(&batches[1..]);
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn batches_go_as_one_only_if_every_consumer_takes_all_or_none() {
+    let whole = || Arc::new(Whole(Store::new(3, 0), AtomicUsize::new(0)));
+    let (one, other) = (whole(), whole());
+    let fanout: Fanout<u32> = Fanout::new(vec![one.clone(), other.clone()]);
+    assert!(fanout.hand_on_all(&[1, 2, 3]).await.is_ok());
+    assert_eq!([&one, &other].map(|it| it.1.load(Relaxed)), [1, 1]);
+    assert!(fanout.hand_on_all(&[4, 5]).await.is_err());
+    assert_eq!([one.0.taken(), other.0.taken()], [[1, 2, 3]; 2]);
+
+    // This consumer becomes full after the first batch. An error would make the sender repeat that one.
+    let (one, plain) = (whole(), Store::new(1, 0));
+    let fanout: Fanout<u32> = Fanout::new(vec![one.clone(), plain.clone()]);
+    let making_room = async {
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        plain.limit.store(3, Relaxed);
+    };
+    let (taken, ()) = tokio::join!(fanout.hand_on_all(&[1, 2, 3]), making_room);
+    assert!(taken.is_ok());
+    assert_eq!([one.0.taken(), plain.taken()], [[1, 2, 3]; 2]);
+}
