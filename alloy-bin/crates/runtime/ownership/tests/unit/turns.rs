@@ -1,5 +1,6 @@
 //! Tests of the shards at which a turn of the driver looks.
 
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use alloy_cluster::ClusterEvent;
@@ -8,8 +9,8 @@ use alloy_cluster::handovers::HandoverDriver;
 use super::*;
 use crate::member::shard::Core;
 
-/// The shards of an agent, and the names of those that the driver has asked for.
-struct Watched<'a>(Driven<'a>, Mutex<BTreeSet<String>>);
+/// The shards of an agent, the names of those that the driver has asked for, and how often it has listed all.
+struct Watched<'a>(Driven<'a>, Mutex<BTreeSet<String>>, AtomicUsize);
 
 impl Watched<'_> {
     fn note(&self, core: &Core) {
@@ -25,9 +26,8 @@ impl Groups for Watched<'_> {
     type Group = Core;
 
     fn all(&self) -> Vec<Arc<Core>> {
-        let all = self.0.all();
-        all.iter().for_each(|core| self.note(core));
-        all
+        self.2.fetch_add(1, Relaxed);
+        self.0.all()
     }
 
     fn find(&self, name: &str) -> Option<Arc<Core>> {
@@ -49,7 +49,7 @@ impl Groups for Watched<'_> {
 async fn a_turn_looks_at_a_shard_that_has_changed_or_is_due_and_at_no_other() {
     let Joined { ownership, .. } = solo().await;
     let shards = ["a", "b", "c"].map(|name| ownership.shard(name, Sharing::Alone));
-    let groups = Watched(Driven(&ownership), Mutex::default());
+    let groups = Watched(Driven(&ownership), Mutex::default(), AtomicUsize::new(0));
     let mut driver = HandoverDriver::new(ownership.member().membership(), None, &groups);
     assert_eq!(groups.take(), ["a", "b", "c"]);
 
@@ -64,8 +64,11 @@ async fn a_turn_looks_at_a_shard_that_has_changed_or_is_due_and_at_no_other() {
     // Only a timeout of the handover ends that wait.
     assert!(is_idle(shard).await);
     while is_idle(shard).await {
+        groups.2.store(0, Relaxed);
         let turn = tokio::time::timeout(PATIENCE, driver.turn(std::future::pending()));
         turn.await.expect("the deadline ends a turn");
+        // The feature `testing` lists the shards once, to check their invariants.
+        assert!(groups.2.load(Relaxed) <= 1);
     }
     assert_eq!(groups.take(), ["b"]);
 }
