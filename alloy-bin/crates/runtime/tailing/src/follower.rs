@@ -39,7 +39,7 @@ impl Limits {
     }
 
     /// Allows lines of this length. Blocks keep their size, and grow only for such a line.
-    pub(super) fn with_long_lines(self, line_bytes_max: usize) -> Self {
+    pub fn with_long_lines(self, line_bytes_max: usize) -> Self {
         let long = Limits::new(line_bytes_max, self.block_bytes);
         Limits {
             line_bytes_max: long.line_bytes_max,

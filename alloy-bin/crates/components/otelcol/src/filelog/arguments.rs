@@ -186,7 +186,7 @@ fn source(body: &mut Body<'_>) -> followed_files::Arguments {
             poll_max: poll_min.max(FileWatch::default().poll_max),
         },
         sharing: Default::default(),
-        limits: Limits::new(line_bytes as usize, 256 << 10),
+        limits: Limits::default().with_long_lines(line_bytes as usize),
         new_files: followed_files::NewFiles::FromBeginning,
     }
 }
