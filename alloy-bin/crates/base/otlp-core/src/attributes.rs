@@ -90,11 +90,6 @@ impl<'b> AnyValue<'b> {
         AnyValue(out.into())
     }
 
-    /// Returns the encoded `AnyValue` message.
-    pub(super) fn as_encoded(&self) -> &[u8] {
-        &self.0
-    }
-
     /// Returns the value with its type.
     pub fn scalar(&self) -> Scalar<'_> {
         match Value::of(&self.0) {
@@ -197,18 +192,22 @@ struct Pair<'b> {
 impl<'b> Attributes<'b> {
     /// Reads `KeyValue` messages.
     pub(super) fn read(pairs: impl Iterator<Item = &'b [u8]>) -> Self {
-        Attributes::default().read_next(pairs)
-    }
-
-    /// Reads other `KeyValue` messages into the memory of these.
-    pub(super) fn read_next(self, pairs: impl Iterator<Item = &'b [u8]>) -> Self {
-        let mut all = self.pairs;
-        all.clear();
-        all.extend(pairs.map(Pair::read));
         Attributes {
-            pairs: all,
+            pairs: pairs.map(Pair::read).collect(),
             is_changed: false,
         }
+    }
+
+    /// Returns no attributes, in the memory of these.
+    pub(super) fn emptied(mut self) -> Self {
+        self.pairs.clear();
+        self.is_changed = false;
+        self
+    }
+
+    /// Appends a `KeyValue` message.
+    pub(super) fn push_received(&mut self, pair: &'b [u8]) {
+        self.pairs.push(Pair::read(pair));
     }
 
     /// Returns the value of an attribute.

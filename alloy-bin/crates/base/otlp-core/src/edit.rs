@@ -3,8 +3,9 @@
 
 use std::borrow::Cow;
 
-use super::attributes::{Attributes, read_attributes};
-use super::item::OtlpItem;
+use super::attributes::Attributes;
+use super::group::attributes_of;
+use super::item::{OtlpItem, Surroundings};
 use super::value::{all, fields, last, text};
 use alloy_formats::proto::otlp::{
     exponential_point, export_request, histogram_point, log_record, metric, metric_data,
@@ -80,26 +81,53 @@ pub fn for_each_otlp_resource(batch: &OtlpBatch, mut look: impl FnMut(&OtlpResou
 
 /// Calls `look` for every span, log record or data point.
 pub fn for_each_otlp_item(batch: &OtlpBatch, mut look: impl FnMut(&OtlpItem<'_, '_>)) {
-    for message in all(&batch.body, export_request::RESOURCES) {
-        let resource = resource_of(message);
-        for scope_items in all(message, resource_items::SCOPES) {
+    ResourceItems::of(batch).for_each(|items| items.for_each(&mut look));
+}
+
+/// The spans, log records or data points of one resource.
+#[derive(Debug)]
+pub struct ResourceItems<'b> {
+    /// The attributes of the resource.
+    pub resource: Attributes<'b>,
+    signal: Signal,
+    message: &'b [u8],
+}
+
+impl<'b> ResourceItems<'b> {
+    /// Returns the resources of a message that have spans, log records or metrics.
+    pub fn of(batch: &'b OtlpBatch) -> impl Iterator<Item = Self> {
+        all(&batch.body, export_request::RESOURCES)
+            .filter_map(|message| ResourceItems::read(batch.signal, message))
+    }
+
+    fn read(signal: Signal, message: &'b [u8]) -> Option<Self> {
+        all(message, resource_items::SCOPES)
+            .find_map(|scope| all(scope, scope_items::ITEMS).next())?;
+        Some(ResourceItems {
+            resource: attributes_of(message),
+            signal,
+            message,
+        })
+    }
+
+    /// Calls `look` for every item.
+    pub fn for_each(&self, look: &mut dyn FnMut(&OtlpItem<'_, '_>)) {
+        let mut spare = Attributes::default();
+        for scope_items in all(self.message, resource_items::SCOPES) {
             let scope = last(scope_items, scope_items::SCOPE);
-            for inner in all(scope_items, scope_items::ITEMS) {
-                let mut look_at = |bytes, metric, number| {
-                    let attributes = read_attributes(bytes, number);
-                    let (resource, signal) = (&resource.attributes, batch.signal);
-                    let new_trace_state = None;
-                    look(&OtlpItem {
-                        attributes,
-                        resource,
-                        signal,
-                        scope,
-                        metric,
-                        bytes,
-                        new_trace_state,
-                    });
+            let mut look_at = |bytes, metric, attributes_at| {
+                let around = Surroundings {
+                    signal: self.signal,
+                    resource: &self.resource,
+                    scope,
+                    metric,
                 };
-                match batch.signal {
+                let item = OtlpItem::read(around, bytes, attributes_at, std::mem::take(&mut spare));
+                look(&item);
+                spare = item.attributes;
+            };
+            for inner in all(scope_items, scope_items::ITEMS) {
+                match self.signal {
                     Signal::Logs => look_at(inner, &[][..], log_record::ATTRIBUTES),
                     Signal::Traces => look_at(inner, &[], span::ATTRIBUTES),
                     Signal::Metrics => {
@@ -132,13 +160,8 @@ pub(super) fn attributes_at(data: u64) -> Option<u64> {
 
 /// Returns the resource of a `ResourceSpans`, `ResourceLogs` or `ResourceMetrics` message.
 fn resource_of(message: &[u8]) -> OtlpResource<'_> {
-    // A message field that occurs twice is one message in two parts.
-    let attributes = Attributes::read(
-        all(message, resource_items::RESOURCE)
-            .flat_map(|resource| all(resource, resource::ATTRIBUTES)),
-    );
     OtlpResource {
-        attributes,
+        attributes: attributes_of(message),
         schema_url: text(last(message, resource_items::SCHEMA_URL)).into(),
     }
 }
@@ -222,16 +245,14 @@ impl<E: OtlpEditor> Edit<'_, E> {
                                 edit.metric(resource, scope, bytes, out)
                             }
                             (scope_items::ITEMS, Field::Bytes(bytes), signal) => {
-                                let of_item = std::mem::take(&mut attributes);
-                                let item = OtlpItem {
-                                    attributes: of_item.read_next(all(bytes, attributes_at)),
-                                    resource,
+                                let around = Surroundings {
                                     signal,
+                                    resource,
                                     scope,
                                     metric: &[],
-                                    bytes,
-                                    new_trace_state: None,
                                 };
+                                let spare = std::mem::take(&mut attributes);
+                                let item = OtlpItem::read(around, bytes, attributes_at, spare);
                                 let tags =
                                     [delimited(scope_items::ITEMS), delimited(attributes_at)];
                                 attributes = edit.item(item, tags, whole, out);
@@ -278,16 +299,14 @@ impl<E: OtlpEditor> Edit<'_, E> {
                                 out.extend_from_slice(whole);
                                 continue;
                             };
-                            let of_item = std::mem::take(&mut attributes);
-                            let item = OtlpItem {
-                                attributes: of_item.read_next(all(bytes, attributes_at)),
-                                resource,
+                            let around = Surroundings {
                                 signal: Signal::Metrics,
+                                resource,
                                 scope,
                                 metric,
-                                bytes,
-                                new_trace_state: None,
                             };
+                            let spare = std::mem::take(&mut attributes);
+                            let item = OtlpItem::read(around, bytes, attributes_at, spare);
                             let tags = [
                                 delimited(metric_data::DATA_POINTS),
                                 delimited(attributes_at),

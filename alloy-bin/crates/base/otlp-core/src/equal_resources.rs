@@ -60,30 +60,27 @@ fn put_joined(out: &mut Vec<u8>, resources: &[&[u8]]) {
         .iter()
         .flat_map(|resource| all(resource, resource_items::SCOPES));
     let scopes: Vec<&[u8]> = scopes.collect();
-    let (mut joined, mut items) = (Vec::new(), Vec::new());
-    for equal in scopes.chunk_by(|one, next| are_equal(one, next, scope_items::ITEMS)) {
-        for field in equal
-            .iter()
-            .flat_map(|scope| Fields::whole(scope).flatten())
-        {
-            if field.number == scope_items::ITEMS {
-                items.extend_from_slice(field.whole);
-            }
-        }
-        put_around(
-            &mut joined,
-            resource_items::SCOPES,
-            equal[0],
-            scope_items::ITEMS,
-            &mut items,
-        );
-    }
+    let bytes = |messages: &[&[u8]]| messages.iter().map(|message| message.len()).sum();
+    let outer = (resources[0], resource_items::SCOPES);
     put_around(
         out,
         export_request::RESOURCES,
-        resources[0],
-        resource_items::SCOPES,
-        &mut joined,
+        outer,
+        bytes(&scopes),
+        |out| {
+            for equal in scopes.chunk_by(|one, next| are_equal(one, next, scope_items::ITEMS)) {
+                let outer = (equal[0], scope_items::ITEMS);
+                put_around(out, resource_items::SCOPES, outer, bytes(equal), |out| {
+                    for scope in equal {
+                        for field in Fields::whole(scope).flatten() {
+                            if field.number == scope_items::ITEMS {
+                                out.extend_from_slice(field.whole);
+                            }
+                        }
+                    }
+                });
+            }
+        },
     );
 }
 

@@ -74,7 +74,7 @@ impl Measure {
             }
             let kind = message.field(field.number).map(|known| known.kind);
             match (kind, field.value) {
-                (Some(Kind::Message(inner)), Field::Bytes(inside)) if inner.is_item => {
+                (Some(Kind::Message(inner)), Field::Bytes(inside)) if inner.is_item() => {
                     self.largest = elements(inside).max(self.largest);
                     self.expansion.own_bytes += ITEM_BYTES;
                     items += 1;

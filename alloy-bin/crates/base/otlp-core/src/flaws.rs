@@ -60,7 +60,7 @@ struct Screen {
 
 impl Screen {
     fn has_flaw(&self, message: &'static Message, bytes: &[u8]) -> bool {
-        if message.is_item {
+        if message.is_item() {
             return self.flaw(message, bytes).is_some();
         }
         Fields::of(bytes).flatten().any(|(number, value)| {
@@ -78,7 +78,7 @@ impl Screen {
             let flaw = match (field.kind, value) {
                 (Kind::Id, Field::Bytes(id)) => (!field.takes_id(id)).then_some(Flaw::InvalidId),
                 (Kind::Fixed64, Field::Fixed64(time_ns))
-                    if message.is_item && number == data_point::TIME_UNIX_NANO =>
+                    if message.is_item() && number == data_point::TIME_UNIX_NANO =>
                 {
                     self.latest_ns
                         .is_some_and(|latest_ns| time_ns > latest_ns)
@@ -101,7 +101,7 @@ impl Screen {
         for field in Fields::whole(bytes).flatten() {
             match holding_items(message, field.number, field.value) {
                 None => out.extend_from_slice(field.whole),
-                Some((inner, inside)) if inner.is_item => match self.flaw(inner, inside) {
+                Some((inner, inside)) if inner.is_item() => match self.flaw(inner, inside) {
                     Some(Flaw::Ahead) => self.ahead += 1,
                     Some(Flaw::InvalidId) => self.invalid_ids += 1,
                     None => {
@@ -130,7 +130,7 @@ fn holding_items<'b>(
     value: Field<'b>,
 ) -> Option<(&'static Message, &'b [u8])> {
     match (message.field(number)?.kind, value) {
-        (Kind::Message(inner), Field::Bytes(inside)) if inner.is_item || inner.has_items() => {
+        (Kind::Message(inner), Field::Bytes(inside)) if inner.is_item() || inner.has_items() => {
             Some((inner, inside))
         }
         _ => None,

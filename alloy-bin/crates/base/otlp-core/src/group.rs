@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::hash::Hash;
 
+use bytes::Bytes;
 use twox_hash::XxHash3_64;
 
 use super::attributes::Attributes;
@@ -16,16 +17,15 @@ use alloy_formats::protobuf::tag::delimited;
 use alloy_formats::telemetry::{OtlpBatch, Signal};
 use alloy_formats::wire::{Field, Fields, WholeField};
 
-/// The items of one key.
-#[derive(Default)]
-struct Part {
-    /// Resources that are complete.
-    out: Vec<u8>,
-    /// The complete scopes of the current resource.
-    scopes: Vec<u8>,
-    /// The items of the current scope.
-    items: Vec<u8>,
-    count: u32,
+/// The usual size of the spans that a trace has in one message.
+const USUAL_BYTES: usize = 2000;
+
+/// An item with the indices of its key, its resource and its scope.
+struct Placed<'b> {
+    key: usize,
+    resource: usize,
+    scope: usize,
+    whole: &'b [u8],
 }
 
 /// Splits a message into one for each key, in the order in which the keys occur. `key` gets the
@@ -49,75 +49,74 @@ pub fn group_otlp<K: Eq + Hash + Clone>(
             return vec![(key(&attributes, &[]), batch.clone())];
         }
     };
-    let mut places: HashMap<K, usize> = HashMap::new();
-    let mut parts: Vec<(K, Part)> = Vec::new();
+    let (mut keys, mut places) = (Vec::new(), HashMap::new());
+    let mut items: Vec<Placed<'_>> = Vec::with_capacity(batch.items as usize);
+    // The resources and scopes without their content.
+    let mut heads = Vec::new();
     for resource in all(&batch.body, export_request::RESOURCES) {
-        let attributes = attributes_of(resource);
-        let mut with_scopes = Vec::new();
+        let (attributes, resource_at) = (attributes_of(resource), heads.len());
+        heads.push(without(resource, resource_items::SCOPES));
         for scope in all(resource, resource_items::SCOPES) {
-            let mut with_items = Vec::new();
-            for WholeField {
-                number,
-                whole,
-                value,
-            } in Fields::whole(scope).flatten()
-            {
-                let (scope_items::ITEMS, Field::Bytes(item)) = (number, value) else {
+            for field in Fields::whole(scope).flatten() {
+                let (scope_items::ITEMS, Field::Bytes(item)) = (field.number, field.value) else {
                     continue;
                 };
                 let key = key(&attributes, last(item, trace_id_at));
-                let place = *places.entry(key).or_insert_with_key(|key| {
-                    parts.push((key.clone(), Part::default()));
-                    parts.len() - 1
+                let key = *places.entry(key).or_insert_with_key(|key| {
+                    keys.push(key.clone());
+                    keys.len() - 1
                 });
-                let part = &mut parts[place].1;
-                if part.items.is_empty() {
-                    with_items.push(place);
-                }
-                part.items.extend_from_slice(whole);
-                part.count += 1;
+                items.push(Placed {
+                    key,
+                    resource: resource_at,
+                    scope: heads.len(),
+                    whole: field.whole,
+                });
             }
-            for place in with_items {
-                let Part { scopes, items, .. } = &mut parts[place].1;
-                if scopes.is_empty() {
-                    with_scopes.push(place);
-                }
-                put_around(
-                    scopes,
-                    resource_items::SCOPES,
-                    scope,
-                    scope_items::ITEMS,
-                    items,
-                );
-            }
-        }
-        for place in with_scopes {
-            let Part { out, scopes, .. } = &mut parts[place].1;
-            put_around(
-                out,
-                export_request::RESOURCES,
-                resource,
-                resource_items::SCOPES,
-                scopes,
-            );
+            heads.push(without(scope, scope_items::ITEMS));
         }
     }
-    if let [(key, _)] = &parts[..] {
+    if let [key] = &keys[..] {
         return vec![(key.clone(), batch.clone())];
     }
-    let finish = |(key, mut part): (K, Part)| {
-        // Tail sampling keeps the parts, and counts only their lengths.
-        part.out.shrink_to_fit();
-        (
-            key,
-            OtlpBatch {
-                body: part.out.into(),
-                items: part.count,
-                ..batch.clone()
-            },
-        )
+    keys.into_iter().zip(parts(batch, items, &heads)).collect()
+}
+
+/// Returns a message for each key, in the order of their indices.
+fn parts(batch: &OtlpBatch, mut items: Vec<Placed<'_>>, heads: &[Vec<u8>]) -> Vec<OtlpBatch> {
+    items.sort_by_key(|item| item.key);
+    let mut out = Vec::new();
+    let part = |of_key: &[Placed<'_>]| {
+        out.clear();
+        for of_resource in of_key.chunk_by(|one, next| one.resource == next.resource) {
+            put_message(
+                &mut out,
+                delimited(export_request::RESOURCES),
+                USUAL_BYTES,
+                |out| {
+                    out.extend_from_slice(&heads[of_resource[0].resource]);
+                    for of_scope in of_resource.chunk_by(|one, next| one.scope == next.scope) {
+                        put_message(out, delimited(resource_items::SCOPES), USUAL_BYTES, |out| {
+                            out.extend_from_slice(&heads[of_scope[0].scope]);
+                            of_scope
+                                .iter()
+                                .for_each(|item| out.extend_from_slice(item.whole));
+                        });
+                    }
+                },
+            );
+        }
+        OtlpBatch {
+            // Tail sampling keeps the parts, and counts only their lengths.
+            body: Bytes::copy_from_slice(&out),
+            items: of_key.len() as u32,
+            ..batch.clone()
+        }
     };
-    parts.into_iter().map(finish).collect()
+    items
+        .chunk_by(|one, next| one.key == next.key)
+        .map(part)
+        .collect()
 }
 
 /// Splits a message with metrics into one for each key of its resources. Items that consumers of a part drop are
@@ -176,28 +175,37 @@ pub fn hash_otlp_spans(batch: &OtlpBatch) -> Vec<Option<u64>> {
     hashes
 }
 
+/// Returns the attributes of the resource in a `ResourceSpans`, `ResourceLogs` or `ResourceMetrics` message.
 pub(super) fn attributes_of(resource: &[u8]) -> Attributes<'_> {
+    // A message field that occurs twice is one message in two parts.
     Attributes::read(
         all(resource, resource_items::RESOURCE)
             .flat_map(|resource| all(resource, resource::ATTRIBUTES)),
     )
 }
 
-/// Writes the message `outer` with other content in its field `replaced`, and empties that content.
+/// Returns the fields of a message that have another number than this.
+pub(super) fn without(message: &[u8], number: u64) -> Vec<u8> {
+    let mut out = Vec::new();
+    for field in Fields::whole(message).flatten() {
+        if field.number != number {
+            out.extend_from_slice(field.whole);
+        }
+    }
+    out
+}
+
+/// Writes the message `outer` with other content in its field `replaced`. The content has about `bytes` bytes.
 pub(super) fn put_around(
     out: &mut Vec<u8>,
     field: u64,
-    outer: &[u8],
-    replaced: u64,
-    content: &mut Vec<u8>,
+    (outer, replaced): (&[u8], u64),
+    bytes: usize,
+    put_content: impl FnOnce(&mut Vec<u8>),
 ) {
-    put_message(out, delimited(field), content.len() + 64, |out| {
-        for WholeField { number, whole, .. } in Fields::whole(outer).flatten() {
-            if number != replaced {
-                out.extend_from_slice(whole);
-            }
-        }
-        out.append(content);
+    put_message(out, delimited(field), bytes, |out| {
+        out.extend(without(outer, replaced));
+        put_content(out);
     });
 }
 

@@ -1,10 +1,11 @@
 //! A span, a log record or a data point, read in place.
 
 use super::attributes::{AnyValue, Attributes, read_attributes};
+use super::schema::NUMBERS;
 use super::value::{all, fields, last, text};
 use alloy_formats::proto::otlp::{event, link, log_record, metric, scope, span, status};
 use alloy_formats::telemetry::Signal;
-use alloy_formats::wire::Field;
+use alloy_formats::wire::{Field, Fields};
 
 /// A span, a log record or a data point.
 #[derive(Debug)]
@@ -18,10 +19,53 @@ pub struct OtlpItem<'i, 'b> {
     /// The metric of a data point. It is empty for other items.
     pub(super) metric: &'b [u8],
     pub(super) bytes: &'b [u8],
+    /// The offset of the last field with each number, or the end of the item if it has none.
+    offsets: [usize; NUMBERS],
     pub(super) new_trace_state: Option<String>,
 }
 
-impl<'b> OtlpItem<'_, 'b> {
+/// The messages that an item is in.
+#[derive(Clone, Copy)]
+pub(super) struct Surroundings<'i, 'b> {
+    pub(super) signal: Signal,
+    pub(super) resource: &'i Attributes<'b>,
+    pub(super) scope: &'b [u8],
+    pub(super) metric: &'b [u8],
+}
+
+impl<'i, 'b> OtlpItem<'i, 'b> {
+    /// Reads an item in one pass. Its attributes are in the field `attributes_at`, and get the memory of `spare`.
+    #[inline]
+    pub(super) fn read(
+        around: Surroundings<'i, 'b>,
+        bytes: &'b [u8],
+        attributes_at: u64,
+        spare: Attributes<'b>,
+    ) -> Self {
+        let (mut attributes, mut offsets, mut offset) =
+            (spare.emptied(), [bytes.len(); NUMBERS], 0);
+        for field in Fields::whole(bytes).flatten() {
+            match field.value {
+                Field::Bytes(pair) if field.number == attributes_at => {
+                    attributes.push_received(pair)
+                }
+                _ if field.number < NUMBERS as u64 => offsets[field.number as usize] = offset,
+                _ => {}
+            }
+            offset += field.whole.len();
+        }
+        OtlpItem {
+            attributes,
+            resource: around.resource,
+            signal: around.signal,
+            scope: around.scope,
+            metric: around.metric,
+            bytes,
+            offsets,
+            new_trace_state: None,
+        }
+    }
+
     /// Returns the name of the instrumentation scope.
     pub fn scope_name(&self) -> &'b str {
         text(last(self.scope, scope::NAME))
@@ -36,7 +80,7 @@ impl<'b> OtlpItem<'_, 'b> {
     pub fn name(&self) -> &'b str {
         match self.signal {
             Signal::Metrics => text(last(self.metric, metric::NAME)),
-            Signal::Traces => text(last(self.bytes, span::NAME)),
+            Signal::Traces => text(self.content(span::NAME)),
             Signal::Logs => "",
         }
     }
@@ -45,8 +89,8 @@ impl<'b> OtlpItem<'_, 'b> {
     pub fn trace_id(&self) -> &'b [u8] {
         match self.signal {
             Signal::Metrics => &[],
-            Signal::Traces => last(self.bytes, span::TRACE_ID),
-            Signal::Logs => last(self.bytes, log_record::TRACE_ID),
+            Signal::Traces => self.content(span::TRACE_ID),
+            Signal::Logs => self.content(log_record::TRACE_ID),
         }
     }
 
@@ -54,15 +98,15 @@ impl<'b> OtlpItem<'_, 'b> {
     pub fn span_id(&self) -> &'b [u8] {
         match self.signal {
             Signal::Metrics => &[],
-            Signal::Traces => last(self.bytes, span::SPAN_ID),
-            Signal::Logs => last(self.bytes, log_record::SPAN_ID),
+            Signal::Traces => self.content(span::SPAN_ID),
+            Signal::Logs => self.content(log_record::SPAN_ID),
         }
     }
 
     /// Returns the ID of a span's parent, or an empty slice.
     pub fn parent_span_id(&self) -> &'b [u8] {
         if self.signal == Signal::Traces {
-            last(self.bytes, span::PARENT_SPAN_ID)
+            self.content(span::PARENT_SPAN_ID)
         } else {
             &[]
         }
@@ -81,7 +125,7 @@ impl<'b> OtlpItem<'_, 'b> {
     /// Returns the W3C trace state of a span.
     pub fn trace_state(&self) -> &'b str {
         if self.signal == Signal::Traces {
-            text(last(self.bytes, span::TRACE_STATE))
+            text(self.content(span::TRACE_STATE))
         } else {
             ""
         }
@@ -116,16 +160,10 @@ impl<'b> OtlpItem<'_, 'b> {
 
     /// Returns the W3C trace flags of a span. Bit 0 means that the trace is sampled.
     pub fn trace_flags(&self) -> u8 {
-        let flags = |(number, field)| match field {
-            Field::Fixed32(flags) if number == span::FLAGS => Some(flags as u8),
-            _ => None,
-        };
-        let span = if self.signal == Signal::Traces {
-            self.bytes
-        } else {
-            &[]
-        };
-        fields(span).filter_map(flags).last().unwrap_or_default()
+        match self.field(span::FLAGS) {
+            Some(Field::Fixed32(flags)) if self.signal == Signal::Traces => flags as u8,
+            _ => 0,
+        }
     }
 
     /// Returns the code and the message of a span's status.
@@ -133,7 +171,7 @@ impl<'b> OtlpItem<'_, 'b> {
         if self.signal != Signal::Traces {
             return (0, "");
         }
-        let status = last(self.bytes, span::STATUS);
+        let status = self.content(span::STATUS);
         (
             number(status, status::CODE),
             text(last(status, status::MESSAGE)),
@@ -160,7 +198,7 @@ impl<'b> OtlpItem<'_, 'b> {
         if self.signal == Signal::Logs {
             (
                 self.number(log_record::SEVERITY_NUMBER),
-                text(last(self.bytes, log_record::SEVERITY_TEXT)),
+                text(self.content(log_record::SEVERITY_TEXT)),
             )
         } else {
             (0, "")
@@ -170,14 +208,30 @@ impl<'b> OtlpItem<'_, 'b> {
     /// Returns the body of a log record.
     pub fn body(&self) -> AnyValue<'b> {
         AnyValue::encoded(if self.signal == Signal::Logs {
-            last(self.bytes, log_record::BODY)
+            self.content(log_record::BODY)
         } else {
             &[]
         })
     }
 
     pub(super) fn number(&self, wanted: u64) -> u64 {
-        number(self.bytes, wanted)
+        match self.field(wanted) {
+            Some(Field::Varint(value) | Field::Fixed64(value)) => value,
+            _ => 0,
+        }
+    }
+
+    fn content(&self, number: u64) -> &'b [u8] {
+        match self.field(number) {
+            Some(Field::Bytes(content)) => content,
+            _ => &[],
+        }
+    }
+
+    /// Returns the last field with this number, which is the valid one.
+    fn field(&self, number: u64) -> Option<Field<'b>> {
+        let rest = &self.bytes[self.offsets[number as usize]..];
+        fields(rest).next().map(|(_, field)| field)
     }
 }
 

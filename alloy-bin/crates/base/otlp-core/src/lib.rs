@@ -7,7 +7,7 @@
 //! | file | purpose |
 //! | --- | --- |
 //! | `item.rs`, `edit.rs`, `attributes.rs`, `value.rs` | the items of a message and their attributes, read and changed |
-//! | `build.rs`, `records.rs` | new messages |
+//! | `build.rs`, `records.rs`, `json_value.rs` | new messages, and the values of parsed lines |
 //! | `part.rs`, `packing.rs`, `group.rs`, `equal_resources.rs`, `item_list.rs` | splits, joins and compresses messages |
 //! | `regroup.rs` | moves items to the resources that their attributes name |
 //! | `json.rs`, `to_json.rs`, `print.rs` | the JSON form, and text for people |
@@ -33,6 +33,7 @@ mod group;
 mod item;
 mod item_list;
 mod json;
+mod json_value;
 mod loki;
 mod mend;
 mod old_scopes;
@@ -61,7 +62,9 @@ pub use build::{
     ExponentialValue, MetricKind, NewAttributes, NewExemplar, NewMetric, NewPoint, NewRecord,
     NewResource, NewScope, NewValue, new_otlp_logs, new_otlp_metrics,
 };
-pub use edit::{OtlpEditor, OtlpResource, edit_otlp, for_each_otlp_item, for_each_otlp_resource};
+pub use edit::{
+    OtlpEditor, OtlpResource, ResourceItems, edit_otlp, for_each_otlp_item, for_each_otlp_resource,
+};
 pub use equal_resources::{STREAM_ATTRIBUTES, join_equal_resources};
 pub use expansion::{Expansion, expanded_otlp_bytes};
 pub use flaws::{Screened, screen_otlp};
@@ -71,6 +74,7 @@ pub use group::{group_otlp, group_otlp_metrics, hash_otlp_spans};
 pub use item::OtlpItem;
 pub use item_list::{ItemKey, ItemList};
 pub use json::{OtlpJsonError, otlp_from_json};
+pub use json_value::{JsonMember, JsonObject, JsonValue};
 pub use loki::otlp_to_loki;
 pub use packing::{
     PackedRequest, Packing, join_packed, packed_as_json, packed_plain_bytes, split_packed,
@@ -81,7 +85,7 @@ pub use prometheus::{
     Additions, Cumulated, Deltas, PrometheusOptions, Resource, ResourcePoints, Translated, Writer,
     cumulate_otlp, has_otlp_deltas, time_of_zero,
 };
-pub use records::{FullRecord, RecordGroup, new_otlp_records};
+pub use records::{FullRecord, RecordWriter};
 pub use regroup::regroup_otlp;
 pub use reply::{export_response, rejected_by_response, retry_delay, status};
 pub use to_json::otlp_to_json;
@@ -178,7 +182,7 @@ fn walk<'b>(
     if depth == 0 {
         return Err((message, (bytes, "fewer messages inside one another")));
     }
-    *items += u32::from(message.is_item);
+    *items += u32::from(message.is_item());
     for field in Fields::of(bytes) {
         let (number, value) = field.map_err(|fault| (message, fault))?;
         let Some(field) = message.field(number) else {

@@ -73,7 +73,8 @@ impl Packing {
 
     /// Compresses one message to a piece.
     pub fn pack(self, signal: Signal, message: &[u8]) -> Bytes {
-        let mut out = Vec::with_capacity(PIECE_BYTES + message.len() / 3 + 64);
+        let ratio = if self == Packing::None { 1 } else { 3 };
+        let mut out = Vec::with_capacity(PIECE_BYTES + message.len() / ratio + 64);
         out.extend_from_slice(&[self.method(), signal as u8, 0, 0]);
         out.extend_from_slice(&(message.len() as u32).to_le_bytes());
         let checksum = if let Packing::Gzip(_) = self {

@@ -141,7 +141,7 @@ impl Window<'_> {
 
 /// Returns the number of items in a message that was checked before. What is inside of an item is not read.
 fn items_in(message: &'static Message, bytes: &[u8]) -> u32 {
-    if message.is_item {
+    if message.is_item() {
         return 1;
     }
     let count = |(number, value)| match (message.field(number).map(|field| field.kind), value) {

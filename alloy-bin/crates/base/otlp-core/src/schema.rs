@@ -14,15 +14,29 @@ use alloy_formats::telemetry::Signal;
 /// A message type.
 pub(super) struct Message {
     pub(super) name: &'static str,
-    /// True for the messages that are counted as items: data points, log records and spans.
-    pub(super) is_item: bool,
+    role: Role,
     pub(super) fields: &'static [Field],
     /// The index of each field plus one, by the number of the field. 0: there is no such field.
     places: [u8; NUMBERS],
+    /// The place of each field in the order of the names, by the number of the field.
+    pub(super) ranks: [u8; NUMBERS],
+}
+
+/// The relation of a message type to the items.
+#[derive(Clone, Copy, PartialEq)]
+enum Role {
+    /// A data point, a log record or a span.
+    Item,
+    /// A message that has items somewhere inside.
+    Holder,
+    /// Any other message.
+    Detail,
 }
 
 /// One more than the largest number of a field.
-const NUMBERS: usize = 17;
+pub(super) const NUMBERS: usize = 17;
+/// The length of the longest name of a field in JSON.
+const NAME_BYTES_MAX: usize = 22;
 
 /// A field of a message.
 pub(super) struct Field {
@@ -30,6 +44,8 @@ pub(super) struct Field {
     pub(super) name: &'static str,
     pub(super) kind: Kind,
     pub(super) is_repeated: bool,
+    /// The name in lowerCamelCase, and its length.
+    camel: ([u8; NAME_BYTES_MAX], usize),
 }
 
 /// The type of a field.
@@ -69,17 +85,14 @@ impl Message {
         self.fields.get(usize::from(place.checked_sub(1)?))
     }
 
+    /// Returns true for the messages that are counted as items: data points, log records and spans.
+    pub(super) fn is_item(&self) -> bool {
+        self.role == Role::Item
+    }
+
     /// Returns true if items are somewhere inside of such messages.
     pub(super) fn has_items(&self) -> bool {
-        // Each message that contains itself does so through a value.
-        if std::ptr::eq(self, &ANY_VALUE) {
-            return false;
-        }
-        let leads_to_items = |field: &Field| match field.kind {
-            Kind::Message(inner) => inner.is_item || inner.has_items(),
-            _ => false,
-        };
-        self.fields.iter().any(leads_to_items)
+        self.role == Role::Holder
     }
 
     /// Returns true for the messages in an item that have IDs of their own.
@@ -90,25 +103,17 @@ impl Message {
     /// Returns the field with this name, in lowerCamelCase as the specification requires, or in
     /// snake_case as in the definition.
     pub(super) fn named(&self, name: &str) -> Option<&'static Field> {
-        let is = |field: &&Field| {
-            let mut is_high = false;
-            let camel = field.name.chars().filter_map(|character| {
-                let high = std::mem::replace(&mut is_high, character == '_');
-                (character != '_').then(|| {
-                    if high {
-                        character.to_ascii_uppercase()
-                    } else {
-                        character
-                    }
-                })
-            });
-            field.name == name || camel.eq(name.chars())
-        };
+        let is = |field: &&Field| field.json_name() == name.as_bytes() || field.name == name;
         self.fields.iter().find(is)
     }
 }
 
 impl Field {
+    /// Returns the name in lowerCamelCase.
+    pub(super) fn json_name(&self) -> &[u8] {
+        &self.camel.0[..self.camel.1]
+    }
+
     /// Returns true if an ID is empty, or has the length that this field demands.
     pub(super) fn takes_id(&self, id: &[u8]) -> bool {
         let length = if self.name == "trace_id" { 16 } else { 8 };
@@ -136,16 +141,43 @@ const fn one(number: u64, name: &'static str, kind: Kind) -> Field {
         name,
         kind,
         is_repeated: false,
+        camel: camel(name.as_bytes()),
     }
 }
 
 const fn many(number: u64, name: &'static str, kind: Kind) -> Field {
     Field {
-        number,
-        name,
-        kind,
         is_repeated: true,
+        ..one(number, name, kind)
     }
+}
+
+const fn camel(name: &[u8]) -> ([u8; NAME_BYTES_MAX], usize) {
+    let (mut camel, mut length, mut at) = ([0; NAME_BYTES_MAX], 0, 0);
+    while at < name.len() {
+        camel[length] = name[at];
+        if name[at] == b'_' {
+            at += 1;
+            camel[length] = name[at].to_ascii_uppercase();
+        }
+        (length, at) = (length + 1, at + 1);
+    }
+    (camel, length)
+}
+
+const fn ranks(fields: &[Field]) -> [u8; NUMBERS] {
+    let mut ranks = [0; NUMBERS];
+    let mut pair = 0;
+    while pair < fields.len() * fields.len() {
+        let (field, other) = (&fields[pair / fields.len()], &fields[pair % fields.len()]);
+        let mut at = 0;
+        while at + 1 < NAME_BYTES_MAX && other.camel.0[at] == field.camel.0[at] {
+            at += 1;
+        }
+        ranks[field.number as usize] += (other.camel.0[at] < field.camel.0[at]) as u8;
+        pair += 1;
+    }
+    ranks
 }
 
 const fn places(fields: &[Field]) -> [u8; NUMBERS] {
@@ -159,11 +191,11 @@ const fn places(fields: &[Field]) -> [u8; NUMBERS] {
 }
 
 macro_rules! messages {
-    ($($id:ident $name:literal $is_item:literal { $($field:expr),* $(,)? })*) => {
+    ($($id:ident $name:literal $role:ident { $($field:expr),* $(,)? })*) => {
         $(static $id: Message = {
             // Messages contain one another: only a static can refer to them before they are complete.
             static FIELDS: [Field; [$(stringify!($field)),*].len()] = [$($field),*];
-            Message { name: $name, is_item: $is_item, fields: &FIELDS, places: places(&FIELDS) }
+            Message { name: $name, role: Role::$role, fields: &FIELDS, places: places(&FIELDS), ranks: ranks(&FIELDS) }
         };)*
     };
 }
@@ -220,52 +252,52 @@ const SPAN_KIND: Kind = Enum(
 const STATUS_CODE: Kind = Enum("STATUS_CODE_", &["UNSET", "OK", "ERROR"]);
 
 messages! {
-    METRICS_REQUEST "ExportMetricsServiceRequest" false {
+    METRICS_REQUEST "ExportMetricsServiceRequest" Holder {
         many(export_request::RESOURCES, "resource_metrics", Of(&RESOURCE_METRICS)),
     }
-    LOGS_REQUEST "ExportLogsServiceRequest" false {
+    LOGS_REQUEST "ExportLogsServiceRequest" Holder {
         many(export_request::RESOURCES, "resource_logs", Of(&RESOURCE_LOGS)),
     }
-    TRACES_REQUEST "ExportTraceServiceRequest" false {
+    TRACES_REQUEST "ExportTraceServiceRequest" Holder {
         many(export_request::RESOURCES, "resource_spans", Of(&RESOURCE_SPANS)),
     }
-    RESOURCE_METRICS "ResourceMetrics" false {
+    RESOURCE_METRICS "ResourceMetrics" Holder {
         one(resource_items::RESOURCE, "resource", Of(&RESOURCE)),
         many(resource_items::SCOPES, "scope_metrics", Of(&SCOPE_METRICS)),
         one(resource_items::SCHEMA_URL, "schema_url", Text),
     }
-    RESOURCE_LOGS "ResourceLogs" false {
+    RESOURCE_LOGS "ResourceLogs" Holder {
         one(resource_items::RESOURCE, "resource", Of(&RESOURCE)),
         many(resource_items::SCOPES, "scope_logs", Of(&SCOPE_LOGS)),
         one(resource_items::SCHEMA_URL, "schema_url", Text),
     }
-    RESOURCE_SPANS "ResourceSpans" false {
+    RESOURCE_SPANS "ResourceSpans" Holder {
         one(resource_items::RESOURCE, "resource", Of(&RESOURCE)),
         many(resource_items::SCOPES, "scope_spans", Of(&SCOPE_SPANS)),
         one(resource_items::SCHEMA_URL, "schema_url", Text),
     }
-    RESOURCE "Resource" false {
+    RESOURCE "Resource" Detail {
         many(resource::ATTRIBUTES, "attributes", Of(&KEY_VALUE)),
         one(resource::DROPPED_ATTRIBUTES_COUNT, "dropped_attributes_count", Uint),
         many(resource::ENTITY_REFS, "entity_refs", Of(&ENTITY_REF)),
     }
-    ENTITY_REF "EntityRef" false {
+    ENTITY_REF "EntityRef" Detail {
         one(entity_ref::SCHEMA_URL, "schema_url", Text),
         one(entity_ref::TYPE, "type", Text),
         many(entity_ref::ID_KEYS, "id_keys", Text),
         many(entity_ref::DESCRIPTION_KEYS, "description_keys", Text),
     }
-    SCOPE "InstrumentationScope" false {
+    SCOPE "InstrumentationScope" Detail {
         one(scope::NAME, "name", Text),
         one(scope::VERSION, "version", Text),
         many(scope::ATTRIBUTES, "attributes", Of(&KEY_VALUE)),
         one(scope::DROPPED_ATTRIBUTES_COUNT, "dropped_attributes_count", Uint),
     }
-    KEY_VALUE "KeyValue" false {
+    KEY_VALUE "KeyValue" Detail {
         one(key_value::KEY, "key", Text),
         one(key_value::VALUE, "value", Of(&ANY_VALUE)),
     }
-    ANY_VALUE "AnyValue" false {
+    ANY_VALUE "AnyValue" Detail {
         one(any_value::STRING_VALUE, "string_value", Text),
         one(any_value::BOOL_VALUE, "bool_value", Bool),
         one(any_value::INT_VALUE, "int_value", Int),
@@ -274,18 +306,18 @@ messages! {
         one(any_value::KVLIST_VALUE, "kvlist_value", Of(&KEY_VALUE_LIST)),
         one(any_value::BYTES_VALUE, "bytes_value", Bytes),
     }
-    ARRAY_VALUE "ArrayValue" false {
+    ARRAY_VALUE "ArrayValue" Detail {
         many(array_value::VALUES, "values", Of(&ANY_VALUE)),
     }
-    KEY_VALUE_LIST "KeyValueList" false {
+    KEY_VALUE_LIST "KeyValueList" Detail {
         many(key_value_list::VALUES, "values", Of(&KEY_VALUE)),
     }
-    SCOPE_METRICS "ScopeMetrics" false {
+    SCOPE_METRICS "ScopeMetrics" Holder {
         one(scope_items::SCOPE, "scope", Of(&SCOPE)),
         many(scope_items::ITEMS, "metrics", Of(&METRIC)),
         one(scope_items::SCHEMA_URL, "schema_url", Text),
     }
-    METRIC "Metric" false {
+    METRIC "Metric" Holder {
         one(metric::NAME, "name", Text),
         one(metric::DESCRIPTION, "description", Text),
         one(metric::UNIT, "unit", Text),
@@ -296,26 +328,26 @@ messages! {
         one(metric::SUMMARY, "summary", Of(&SUMMARY)),
         many(metric::METADATA, "metadata", Of(&KEY_VALUE)),
     }
-    GAUGE "Gauge" false {
+    GAUGE "Gauge" Holder {
         many(metric_data::DATA_POINTS, "data_points", Of(&NUMBER_POINT)),
     }
-    SUM "Sum" false {
+    SUM "Sum" Holder {
         many(metric_data::DATA_POINTS, "data_points", Of(&NUMBER_POINT)),
         one(metric_data::AGGREGATION_TEMPORALITY, "aggregation_temporality", TEMPORALITY),
         one(metric_data::IS_MONOTONIC, "is_monotonic", Bool),
     }
-    HISTOGRAM "Histogram" false {
+    HISTOGRAM "Histogram" Holder {
         many(metric_data::DATA_POINTS, "data_points", Of(&HISTOGRAM_POINT)),
         one(metric_data::AGGREGATION_TEMPORALITY, "aggregation_temporality", TEMPORALITY),
     }
-    EXPONENTIAL_HISTOGRAM "ExponentialHistogram" false {
+    EXPONENTIAL_HISTOGRAM "ExponentialHistogram" Holder {
         many(metric_data::DATA_POINTS, "data_points", Of(&EXPONENTIAL_POINT)),
         one(metric_data::AGGREGATION_TEMPORALITY, "aggregation_temporality", TEMPORALITY),
     }
-    SUMMARY "Summary" false {
+    SUMMARY "Summary" Holder {
         many(metric_data::DATA_POINTS, "data_points", Of(&SUMMARY_POINT)),
     }
-    NUMBER_POINT "NumberDataPoint" true {
+    NUMBER_POINT "NumberDataPoint" Item {
         one(data_point::START_TIME_UNIX_NANO, "start_time_unix_nano", Fixed64),
         one(data_point::TIME_UNIX_NANO, "time_unix_nano", Fixed64),
         one(number_point::AS_DOUBLE, "as_double", Double),
@@ -324,7 +356,7 @@ messages! {
         many(number_point::EXEMPLARS, "exemplars", Of(&EXEMPLAR)),
         one(number_point::FLAGS, "flags", Uint),
     }
-    HISTOGRAM_POINT "HistogramDataPoint" true {
+    HISTOGRAM_POINT "HistogramDataPoint" Item {
         one(data_point::START_TIME_UNIX_NANO, "start_time_unix_nano", Fixed64),
         one(data_point::TIME_UNIX_NANO, "time_unix_nano", Fixed64),
         one(data_point::COUNT, "count", Fixed64),
@@ -337,7 +369,7 @@ messages! {
         one(histogram_point::MIN, "min", Double),
         one(histogram_point::MAX, "max", Double),
     }
-    EXPONENTIAL_POINT "ExponentialHistogramDataPoint" true {
+    EXPONENTIAL_POINT "ExponentialHistogramDataPoint" Item {
         many(exponential_point::ATTRIBUTES, "attributes", Of(&KEY_VALUE)),
         one(data_point::START_TIME_UNIX_NANO, "start_time_unix_nano", Fixed64),
         one(data_point::TIME_UNIX_NANO, "time_unix_nano", Fixed64),
@@ -353,11 +385,11 @@ messages! {
         one(exponential_point::MAX, "max", Double),
         one(exponential_point::ZERO_THRESHOLD, "zero_threshold", Double),
     }
-    BUCKETS "Buckets" false {
+    BUCKETS "Buckets" Detail {
         one(buckets::OFFSET, "offset", Sint),
         many(buckets::BUCKET_COUNTS, "bucket_counts", Uint64),
     }
-    SUMMARY_POINT "SummaryDataPoint" true {
+    SUMMARY_POINT "SummaryDataPoint" Item {
         one(data_point::START_TIME_UNIX_NANO, "start_time_unix_nano", Fixed64),
         one(data_point::TIME_UNIX_NANO, "time_unix_nano", Fixed64),
         one(data_point::COUNT, "count", Fixed64),
@@ -366,11 +398,11 @@ messages! {
         many(summary_point::ATTRIBUTES, "attributes", Of(&KEY_VALUE)),
         one(summary_point::FLAGS, "flags", Uint),
     }
-    QUANTILE "ValueAtQuantile" false {
+    QUANTILE "ValueAtQuantile" Detail {
         one(value_at_quantile::QUANTILE, "quantile", Double),
         one(value_at_quantile::VALUE, "value", Double),
     }
-    EXEMPLAR "Exemplar" false {
+    EXEMPLAR "Exemplar" Detail {
         one(exemplar::TIME_UNIX_NANO, "time_unix_nano", Fixed64),
         one(exemplar::AS_DOUBLE, "as_double", Double),
         one(exemplar::SPAN_ID, "span_id", Id),
@@ -378,12 +410,12 @@ messages! {
         one(exemplar::AS_INT, "as_int", Sfixed64),
         many(exemplar::FILTERED_ATTRIBUTES, "filtered_attributes", Of(&KEY_VALUE)),
     }
-    SCOPE_LOGS "ScopeLogs" false {
+    SCOPE_LOGS "ScopeLogs" Holder {
         one(scope_items::SCOPE, "scope", Of(&SCOPE)),
         many(scope_items::ITEMS, "log_records", Of(&LOG_RECORD)),
         one(scope_items::SCHEMA_URL, "schema_url", Text),
     }
-    LOG_RECORD "LogRecord" true {
+    LOG_RECORD "LogRecord" Item {
         one(log_record::TIME_UNIX_NANO, "time_unix_nano", Fixed64),
         one(log_record::SEVERITY_NUMBER, "severity_number", SEVERITY),
         one(log_record::SEVERITY_TEXT, "severity_text", Text),
@@ -396,12 +428,12 @@ messages! {
         one(log_record::OBSERVED_TIME_UNIX_NANO, "observed_time_unix_nano", Fixed64),
         one(log_record::EVENT_NAME, "event_name", Text),
     }
-    SCOPE_SPANS "ScopeSpans" false {
+    SCOPE_SPANS "ScopeSpans" Holder {
         one(scope_items::SCOPE, "scope", Of(&SCOPE)),
         many(scope_items::ITEMS, "spans", Of(&SPAN)),
         one(scope_items::SCHEMA_URL, "schema_url", Text),
     }
-    SPAN "Span" true {
+    SPAN "Span" Item {
         one(span::TRACE_ID, "trace_id", Id),
         one(span::SPAN_ID, "span_id", Id),
         one(span::TRACE_STATE, "trace_state", Text),
@@ -419,13 +451,13 @@ messages! {
         one(span::STATUS, "status", Of(&STATUS)),
         one(span::FLAGS, "flags", Fixed32),
     }
-    EVENT "Event" false {
+    EVENT "Event" Detail {
         one(event::TIME_UNIX_NANO, "time_unix_nano", Fixed64),
         one(event::NAME, "name", Text),
         many(event::ATTRIBUTES, "attributes", Of(&KEY_VALUE)),
         one(event::DROPPED_ATTRIBUTES_COUNT, "dropped_attributes_count", Uint),
     }
-    LINK "Link" false {
+    LINK "Link" Detail {
         one(link::TRACE_ID, "trace_id", Id),
         one(link::SPAN_ID, "span_id", Id),
         one(link::TRACE_STATE, "trace_state", Text),
@@ -433,7 +465,7 @@ messages! {
         one(link::DROPPED_ATTRIBUTES_COUNT, "dropped_attributes_count", Uint),
         one(link::FLAGS, "flags", Fixed32),
     }
-    STATUS "Status" false {
+    STATUS "Status" Detail {
         one(status::MESSAGE, "message", Text),
         one(status::CODE, "code", STATUS_CODE),
     }
@@ -458,6 +490,14 @@ mod tests {
                     messages.push(inner);
                 }
             }
+        }
+        for message in &messages {
+            let leads_to_items = |field: &Field| match field.kind {
+                Kind::Message(inner) => inner.is_item() || inner.has_items(),
+                _ => false,
+            };
+            let has_items = message.fields.iter().any(leads_to_items);
+            assert_eq!(message.has_items(), has_items, "{}", message.name);
         }
         messages.retain(|message| message.has_items());
         let names: Vec<&str> = messages.iter().map(|message| message.name).collect();

@@ -18,7 +18,7 @@ use alloy_component::{Component, Context, Current, ExportType, Health};
 use alloy_config::{Body, Decode, ignore_with_warning, refused};
 use alloy_formats::telemetry::Signal;
 use alloy_go_compat::size::ByteSize;
-use alloy_otlp_core::{AnyValue, FullRecord, RecordGroup, new_otlp_records};
+use alloy_otlp_core::{FullRecord, JsonMember, JsonValue, RecordWriter};
 use alloy_server::sockets::listen_tcp;
 use alloy_server::streams::{Forwarder, Messages, Rest, StreamPort};
 use alloy_server::{Opening, Tls, TlsBlock};
@@ -193,7 +193,7 @@ struct Connection {
     buffer: BytesMut,
     entries: Entries,
     /// The attributes that name both ends.
-    attributes: [(&'static str, AnyValue<'static>); 7],
+    attributes: [JsonMember<'static>; 7],
 }
 
 impl Connection {
@@ -208,7 +208,7 @@ impl Connection {
             ("net.host.port", &local.port().to_string()),
             ("net.host.name", &local_ip),
         ]
-        .map(|(name, value)| (name, AnyValue::text(value)));
+        .map(|(name, value)| (name.into(), value.to_owned().into()));
         Connection {
             entries: Entries::new(intake.settings.get().splitting.clone()),
             intake,
@@ -229,8 +229,9 @@ impl Messages for Connection {
 
     async fn take(&mut self, rest: Rest) {
         let mut bodies = Vec::new();
-        self.entries
-            .push(&self.buffer, rest, |text| bodies.push(AnyValue::text(text)));
+        self.entries.push(&self.buffer, rest, |text| {
+            bodies.push(JsonValue::from(text.to_owned()))
+        });
         self.buffer.clear();
         if bodies.is_empty() {
             return;
@@ -243,21 +244,17 @@ impl Messages for Connection {
         };
         // Loki keeps only one of several equal lines with the same time.
         let times = self.intake.times.reserve(items).max(0) as u64..;
-        // IMPORTANT: rules copy values of a record to its resource, so no two records share one.
-        let groups = bodies
-            .into_iter()
-            .zip(times)
-            .map(|(body, observed_ns)| RecordGroup {
-                records: vec![FullRecord {
-                    observed_ns,
-                    body: Some(body),
-                    attributes: attributes.to_vec(),
-                    ..FullRecord::default()
-                }],
+        let mut writer = RecordWriter::default();
+        for (body, observed_ns) in bodies.into_iter().zip(times) {
+            writer.push(&FullRecord {
+                observed_ns,
+                body: Some(&body),
+                attributes,
                 scope: SCOPE,
-                ..RecordGroup::default()
+                ..FullRecord::default()
             });
-        let batch = new_otlp_records(&groups.collect::<Vec<_>>());
+        }
+        let batch = writer.finish();
         self.intake
             .forwarder
             .deliver(&batch, items, settings.output.of(Signal::Logs))

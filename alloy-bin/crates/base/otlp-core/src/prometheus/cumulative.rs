@@ -55,27 +55,25 @@ pub fn cumulate_otlp(
         zeros: 0,
         dropped: (0, ""),
     };
-    let (mut out, mut scopes, mut metrics) = (Vec::new(), Vec::new(), Vec::new());
+    let mut out = Vec::new();
     for resource in all(&batch.body, export_request::RESOURCES) {
         let of_resource = hash((&tenant, sorted(&attributes_of(resource))));
-        for scope in all(resource, resource_items::SCOPES) {
-            let of_scope = hash((of_resource, last(scope, scope_items::SCOPE)));
-            all(scope, scope_items::ITEMS)
-                .for_each(|metric| adding.put_metric(&mut metrics, metric, of_scope));
-            put_around(
-                &mut scopes,
-                resource_items::SCOPES,
-                scope,
-                scope_items::ITEMS,
-                &mut metrics,
-            );
-        }
+        let outer = (resource, resource_items::SCOPES);
         put_around(
             &mut out,
             export_request::RESOURCES,
-            resource,
-            resource_items::SCOPES,
-            &mut scopes,
+            outer,
+            resource.len(),
+            |out| {
+                for scope in all(resource, resource_items::SCOPES) {
+                    let of_scope = hash((of_resource, last(scope, scope_items::SCOPE)));
+                    let outer = (scope, scope_items::ITEMS);
+                    put_around(out, resource_items::SCOPES, outer, scope.len(), |out| {
+                        all(scope, scope_items::ITEMS)
+                            .for_each(|metric| adding.put_metric(out, metric, of_scope));
+                    });
+                }
+            },
         );
     }
     Cumulated {

@@ -1,10 +1,12 @@
 //! The operator `container`: the log formats of Docker, containerd and CRI-O, and what the path of a pod's log
 //! file says.
 
-use alloy_go_compat::time::TimeFormat;
-use serde_json::{Map, Value as Json};
+use std::borrow::Cow;
 
-use super::entry::{Entry, Field};
+use super::entry::{Entry, Field, part_of};
+use super::parsers::json_object;
+use alloy_go_compat::time::TimeFormat;
+use alloy_otlp_core::JsonValue;
 
 /// The attribute with the path from which the metadata is read.
 pub(super) const PATH: &str = "log.file.path";
@@ -30,11 +32,8 @@ pub(super) struct Container {
 
 impl Container {
     /// Parses the line. Returns true if the next line of the stream continues this one.
-    pub(super) fn parse(&self, entry: &mut Entry) -> Result<bool, String> {
-        let text = self
-            .from
-            .get(entry)
-            .and_then(|value| value.as_str().map(str::to_owned));
+    pub(super) fn parse(&self, entry: &mut Entry<'_>) -> Result<bool, String> {
+        let text = self.from.text(entry);
         let text = text.ok_or_else(|| format!("{} is no text of a container", self.from))?;
         let format = self.format.unwrap_or(if text.starts_with('{') {
             Format::Docker
@@ -51,21 +50,23 @@ impl Container {
                 .ok_or_else(|| format!("{time:?} is not a time"))?,
         );
         if self.adds_metadata {
-            let path = entry.attributes.get(PATH).and_then(Json::as_str);
-            let path = path.ok_or("add_metadata_from_filepath needs include_file_path = true")?;
+            let Some(JsonValue::String(path)) = entry.attributes.get(PATH) else {
+                return Err("add_metadata_from_filepath needs include_file_path = true".to_owned());
+            };
             let metadata =
                 metadata(path).ok_or_else(|| format!("{path:?} is not the path of a pod's log"))?;
-            let metadata = metadata.map(|(name, value)| (name.to_owned(), Json::from(value)));
-            entry.resource.extend(Map::from_iter(metadata));
+            let metadata = metadata
+                .map(|(name, value)| (name.into(), JsonValue::String(part_of(path, value))));
+            entry.resource.merge(Vec::from(metadata).into());
         }
         Ok(is_partial)
     }
 }
 
-fn docker(text: &str, entry: &mut Entry) -> Result<String, String> {
-    let fields: Map<String, Json> = alloy_formats::lenient_json(text)
-        .map_err(|error| format!("the line is not Docker's JSON: {error}"))?;
-    entry.attributes.extend(fields);
+fn docker<'t>(text: &Cow<'t, str>, entry: &mut Entry<'t>) -> Result<Cow<'t, str>, String> {
+    let fields =
+        json_object(text).map_err(|error| format!("the line is not Docker's JSON: {error}"))?;
+    entry.attributes.merge(fields);
     let mut take = |name: &str| {
         entry
             .attributes
@@ -74,13 +75,14 @@ fn docker(text: &str, entry: &mut Entry) -> Result<String, String> {
     };
     let (time, log, stream) = (take("time")?, take("log")?, take("stream")?);
     entry.body = log;
-    entry.attributes.insert("log.iostream".to_owned(), stream);
-    time.as_str()
-        .map(str::to_owned)
-        .ok_or_else(|| format!("{time} is not a time"))
+    entry.attributes.insert("log.iostream", stream);
+    match time {
+        JsonValue::String(time) => Ok(time),
+        other => Err(format!("{other} is not a time")),
+    }
 }
 
-fn cri(text: &str, entry: &mut Entry) -> Result<(String, bool), String> {
+fn cri<'t>(text: &Cow<'t, str>, entry: &mut Entry<'t>) -> Result<(Cow<'t, str>, bool), String> {
     let wrong = || "the line has not the form \"TIME stdout|stderr TAG TEXT\"".to_owned();
     let (time, rest) = text.split_once(' ').ok_or_else(wrong)?;
     let (stream, rest) = rest.split_once(' ').ok_or_else(wrong)?;
@@ -88,12 +90,11 @@ fn cri(text: &str, entry: &mut Entry) -> Result<(String, bool), String> {
         return Err(wrong());
     }
     let (tag, log) = rest.split_once(' ').unwrap_or((rest, ""));
-    entry.body = log.into();
-    entry
-        .attributes
-        .insert("log.iostream".to_owned(), stream.into());
-    entry.attributes.insert("logtag".to_owned(), tag.into());
-    Ok((time.to_owned(), tag.starts_with('P')))
+    let value = |part| JsonValue::String(part_of(text, part));
+    entry.body = value(log);
+    entry.attributes.insert("log.iostream", value(stream));
+    entry.attributes.insert("logtag", value(tag));
+    Ok((part_of(text, time), tag.starts_with('P')))
 }
 
 /// Reads `/var/log/pods/NAMESPACE_POD_UID/CONTAINER/RESTARTS.log`, also if the file was rotated.

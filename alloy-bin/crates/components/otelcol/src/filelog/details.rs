@@ -8,6 +8,7 @@ use serde_json::Value as Json;
 use super::entry::{Entry, Field, text_of};
 use alloy_config::{Body, Decode, Value};
 use alloy_go_compat::time::TimeFormat as GoFormat;
+use alloy_otlp_core::JsonValue;
 use alloy_ottl::TimeFormat;
 
 /// The severities by their names, as numbers of OTLP.
@@ -33,7 +34,7 @@ impl Details {
     }
 
     /// Sets everything that can be read. Returns the first error.
-    pub(super) fn set(&self, entry: &mut Entry) -> Result<(), String> {
+    pub(super) fn set(&self, entry: &mut Entry<'_>) -> Result<(), String> {
         let time = self.time.iter().try_for_each(|time| time.set(entry));
         let severity = self
             .severity
@@ -115,7 +116,7 @@ impl Decode for Time {
 }
 
 impl Time {
-    pub(super) fn set(&self, entry: &mut Entry) -> Result<(), String> {
+    pub(super) fn set(&self, entry: &mut Entry<'_>) -> Result<(), String> {
         let value = self.from.get(entry).ok_or_else(|| missing(&self.from))?;
         let invalid = || format!("{value} is not a time of the layout");
         let time = match &self.layout {
@@ -254,12 +255,13 @@ fn texts(value: &Json) -> Option<Vec<String>> {
 }
 
 impl Severity {
-    pub(super) fn set(&self, entry: &mut Entry) -> Result<(), String> {
+    pub(super) fn set(&self, entry: &mut Entry<'_>) -> Result<(), String> {
         let value = self.from.get(entry).ok_or_else(|| missing(&self.from))?;
         let text = match &*value {
-            Json::String(text) => text.clone(),
-            Json::Number(number) => match number.as_f64().filter(|float| float.fract() == 0.0) {
-                Some(whole) => (whole as i64).to_string(),
+            JsonValue::String(text) => text.clone(),
+            JsonValue::Number(number) => match number.as_f64().filter(|float| float.fract() == 0.0)
+            {
+                Some(whole) => (whole as i64).to_string().into(),
                 None => return Err(format!("{number} cannot be a severity")),
             },
             other => return Err(format!("{other} cannot be a severity")),
@@ -268,7 +270,7 @@ impl Severity {
         entry.severity = self.mapping.get(&text.to_lowercase()).copied().unwrap_or(0);
         entry.severity_text = text;
         if self.overwrites_text && entry.severity > 0 {
-            entry.severity_text = severity_name(entry.severity);
+            entry.severity_text = severity_name(entry.severity).into();
         }
         Ok(())
     }
@@ -315,7 +317,7 @@ impl Decode for Trace {
 }
 
 impl Trace {
-    pub(super) fn set(&self, entry: &mut Entry) -> Result<(), String> {
+    pub(super) fn set(&self, entry: &mut Entry<'_>) -> Result<(), String> {
         let [trace_id, span_id, flags] = &self.0;
         let read = |field: &Field, length: usize| match field.get(entry) {
             None => Ok(Vec::new()),
@@ -347,14 +349,11 @@ impl Decode for Scope {
 }
 
 impl Scope {
-    pub(super) fn set(&self, entry: &mut Entry) -> Result<(), String> {
-        let value = self.0.get(entry).ok_or_else(|| missing(&self.0))?;
-        let name = value
-            .as_str()
-            .ok_or_else(|| format!("{value} is not a text"))?
-            .to_owned();
-        drop(value);
-        entry.scope = name;
+    pub(super) fn set(&self, entry: &mut Entry<'_>) -> Result<(), String> {
+        entry.scope = self.0.text(entry).ok_or_else(|| match self.0.get(entry) {
+            Some(value) => format!("{value} is not a text"),
+            None => missing(&self.0),
+        })?;
         Ok(())
     }
 }

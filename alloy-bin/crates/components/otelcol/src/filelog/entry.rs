@@ -2,23 +2,22 @@
 
 use std::borrow::Cow;
 
-use serde_json::{Map, Value as Json};
-
 use alloy_config::{ConversionError, FromValue, Value};
+use alloy_otlp_core::{JsonObject, JsonValue};
 
-/// A log record while it passes through the operators.
+/// A log record while it passes through the operators. Its texts borrow from the line and from the operators, if they can.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(super) struct Entry {
+pub(super) struct Entry<'t> {
     pub(super) time_ns: Option<i64>,
     pub(super) severity: u8,
-    pub(super) severity_text: String,
-    pub(super) scope: String,
+    pub(super) severity_text: Cow<'t, str>,
+    pub(super) scope: Cow<'t, str>,
     pub(super) trace_id: Vec<u8>,
     pub(super) span_id: Vec<u8>,
     pub(super) flags: u8,
-    pub(super) body: Json,
-    pub(super) attributes: Map<String, Json>,
-    pub(super) resource: Map<String, Json>,
+    pub(super) body: JsonValue<'t>,
+    pub(super) attributes: JsonObject<'t>,
+    pub(super) resource: JsonObject<'t>,
     /// The index of the first line of the batch that is part of the entry.
     pub(super) from: usize,
 }
@@ -58,7 +57,7 @@ impl Field {
         self.root != Root::Body && self.keys.is_empty()
     }
 
-    pub(super) fn get<'e>(&self, entry: &'e Entry) -> Option<Cow<'e, Json>> {
+    pub(super) fn get<'e, 't>(&self, entry: &'e Entry<'t>) -> Option<Cow<'e, JsonValue<'t>>> {
         let map = match self.root {
             Root::Body => {
                 return self
@@ -71,21 +70,29 @@ impl Field {
             Root::Resource => &entry.resource,
         };
         let Some((first, rest)) = self.keys.split_first() else {
-            return Some(Cow::Owned(Json::Object(map.clone())));
+            return Some(Cow::Owned(JsonValue::Object(map.clone())));
         };
         rest.iter()
             .try_fold(map.get(first)?, |value, key| value.get(key))
             .map(Cow::Borrowed)
     }
 
+    /// Returns the field if it is a text.
+    pub(super) fn text<'t>(&self, entry: &Entry<'t>) -> Option<Cow<'t, str>> {
+        match &*self.get(entry)? {
+            JsonValue::String(text) => Some(text.clone()),
+            _ => None,
+        }
+    }
+
     /// Sets the field. The members of an object are added to those that the field has.
-    pub(super) fn set(&self, entry: &mut Entry, value: Json) -> Result<(), String> {
-        if let Json::Object(members) = value {
-            let mut map = self.map(entry);
-            for key in &self.keys {
-                map = below(map, key);
-            }
-            map.extend(members);
+    pub(super) fn set<'t>(
+        &'t self,
+        entry: &mut Entry<'t>,
+        value: JsonValue<'t>,
+    ) -> Result<(), String> {
+        if let JsonValue::Object(members) = value {
+            self.object(entry, &self.keys).merge(members);
             return Ok(());
         }
         let Some((last, path)) = self.keys.split_last() else {
@@ -95,20 +102,17 @@ impl Field {
             entry.body = value;
             return Ok(());
         };
-        let map = path
-            .iter()
-            .fold(self.map(entry), |map, key| below(map, key));
-        map.insert(last.clone(), value);
+        self.object(entry, path).insert(last, value);
         Ok(())
     }
 
     /// Removes the field and returns its value.
-    pub(super) fn remove(&self, entry: &mut Entry) -> Option<Json> {
+    pub(super) fn remove<'t>(&self, entry: &mut Entry<'t>) -> Option<JsonValue<'t>> {
         let Some((last, path)) = self.keys.split_last() else {
             return Some(match self.root {
-                Root::Body => entry.body.take(),
-                Root::Attributes => Json::Object(std::mem::take(&mut entry.attributes)),
-                Root::Resource => Json::Object(std::mem::take(&mut entry.resource)),
+                Root::Body => std::mem::take(&mut entry.body),
+                Root::Attributes => JsonValue::Object(std::mem::take(&mut entry.attributes)),
+                Root::Resource => JsonValue::Object(std::mem::take(&mut entry.resource)),
             });
         };
         let map = match self.root {
@@ -122,13 +126,18 @@ impl Field {
         map.remove(last)
     }
 
-    /// Returns the map that contains the field. A body that is no object becomes one.
-    fn map<'e>(&self, entry: &'e mut Entry) -> &'e mut Map<String, Json> {
-        match self.root {
+    /// Returns the object to which the keys lead from the root of the field. Each value on the way becomes an object.
+    pub(super) fn object<'e, 't>(
+        &self,
+        entry: &'e mut Entry<'t>,
+        keys: &'t [String],
+    ) -> &'e mut JsonObject<'t> {
+        let root = match self.root {
             Root::Body => object(&mut entry.body),
             Root::Attributes => &mut entry.attributes,
             Root::Resource => &mut entry.resource,
-        }
+        };
+        keys.iter().fold(root, |map, key| object(map.at(key)))
     }
 
     /// Parses a field such as `attributes.a["b.c"]`.
@@ -154,16 +163,12 @@ impl Field {
     }
 }
 
-fn below<'m>(map: &'m mut Map<String, Json>, key: &str) -> &'m mut Map<String, Json> {
-    object(map.entry(key).or_insert(Json::Null))
-}
-
-fn object(value: &mut Json) -> &mut Map<String, Json> {
-    if !value.is_object() {
-        *value = Json::Object(Map::new());
+fn object<'m, 't>(value: &'m mut JsonValue<'t>) -> &'m mut JsonObject<'t> {
+    if value.as_object_mut().is_none() {
+        *value = JsonValue::Object(JsonObject::new());
     }
     match value {
-        Json::Object(map) => map,
+        JsonValue::Object(map) => map,
         _ => unreachable!("it was made an object"),
     }
 }
@@ -210,28 +215,40 @@ impl std::fmt::Display for Field {
     }
 }
 
+/// Returns `part`, which is a slice of `text` or a constant. The result borrows from the line if `text` does.
+pub(super) fn part_of<'t>(text: &Cow<'t, str>, part: &str) -> Cow<'t, str> {
+    if let Cow::Borrowed(text) = text
+        && let Some(range) = text.substr_range(part)
+    {
+        return text[range].into();
+    }
+    part.to_owned().into()
+}
+
 /// Returns a value as text. A number has all its digits, without an exponent or `.0`, because JSON's whole numbers become floats.
-pub(super) fn text_of(value: &Json) -> String {
+pub(super) fn text_of(value: &JsonValue<'_>) -> String {
     match value {
-        Json::String(text) => text.clone(),
-        Json::Number(number) if number.is_f64() => number.as_f64().unwrap_or_default().to_string(),
+        JsonValue::String(text) => text.to_string(),
+        JsonValue::Number(number) if number.is_f64() => {
+            number.as_f64().unwrap_or_default().to_string()
+        }
         other => other.to_string(),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use super::*;
 
     #[test]
     fn a_number_has_its_digits() {
         for (value, text) in [
-            (json!(503.0), "503"),
-            (json!(1.5), "1.5"),
-            (json!(1.799e18), "1799000000000000000"),
-            (json!(-7), "-7"),
+            (JsonValue::from(503.0), "503"),
+            (JsonValue::from(1.5), "1.5"),
+            (JsonValue::from(1.799e18), "1799000000000000000"),
+            (JsonValue::from(-7), "-7"),
         ] {
-            assert_eq!(super::text_of(&value), text);
+            assert_eq!(text_of(&value), text);
         }
     }
 }

@@ -3,39 +3,39 @@
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
-use serde_json::Value as Json;
-
 use super::entry::{Entry, Field, Root};
 use super::expression::{Expression, Function, Node, Operator};
 use alloy_config::{ConversionError, FromValue, Value};
+use alloy_otlp_core::JsonValue;
 
 impl Expression {
     /// Returns true if the condition holds. The error is human-readable.
-    pub(super) fn holds(&self, entry: &Entry) -> Result<bool, String> {
+    pub(super) fn holds(&self, entry: &Entry<'_>) -> Result<bool, String> {
         truth(&*self.0.evaluate(entry)?)
     }
 
-    pub(super) fn value(&self, entry: &Entry) -> Result<Json, String> {
+    pub(super) fn value<'t>(&self, entry: &Entry<'t>) -> Result<JsonValue<'t>, String> {
         self.0.evaluate(entry).map(Cow::into_owned)
     }
 }
 
-fn truth(value: &Json) -> Result<bool, String> {
-    value
-        .as_bool()
-        .ok_or_else(|| format!("{value} is neither true nor false"))
+fn truth(value: &JsonValue<'_>) -> Result<bool, String> {
+    match value {
+        JsonValue::Bool(truth) => Ok(*truth),
+        _ => Err(format!("{value} is neither true nor false")),
+    }
 }
 
 impl Node {
-    fn evaluate<'e>(&'e self, entry: &'e Entry) -> Result<Cow<'e, Json>, String> {
-        let made = |value: Json| Ok(Cow::Owned(value));
+    fn evaluate<'e, 't>(&'e self, entry: &'e Entry<'t>) -> Result<Cow<'e, JsonValue<'t>>, String> {
+        let made = |value: JsonValue<'t>| Ok(Cow::Owned(value));
         match self {
             Node::Constant(value) => Ok(Cow::Borrowed(value)),
             Node::List(members) => {
                 let members = members
                     .iter()
                     .map(|member| member.evaluate(entry).map(Cow::into_owned));
-                made(Json::Array(members.collect::<Result<_, _>>()?))
+                made(JsonValue::Array(members.collect::<Result<_, _>>()?))
             }
             Node::Part(root) => Ok(whole(*root, entry)),
             Node::Member(of, key) => {
@@ -49,7 +49,9 @@ impl Node {
                     } else {
                         &entry.resource
                     };
-                    return Ok(map.get(key).map_or(Cow::Owned(Json::Null), Cow::Borrowed));
+                    return Ok(map
+                        .get(key)
+                        .map_or(Cow::Owned(JsonValue::Null), Cow::Borrowed));
                 }
                 member(of.evaluate(entry)?, &key)
             }
@@ -64,9 +66,7 @@ impl Node {
             }
             Node::Matches(value, regex) => {
                 let value = value.evaluate(entry)?;
-                let is_match = texts(&value, &Json::String(String::new()), |text, _| {
-                    regex.is_match(text)
-                });
+                let is_match = texts(&value, &"".into(), |text, _| regex.is_match(text));
                 made(is_match?.into())
             }
             Node::Binary(Operator::Or, left, right) => {
@@ -93,51 +93,62 @@ impl Node {
     }
 }
 
-fn whole(root: Root, entry: &Entry) -> Cow<'_, Json> {
+fn whole<'e, 't>(root: Root, entry: &'e Entry<'t>) -> Cow<'e, JsonValue<'t>> {
     Field {
         root,
         keys: Vec::new(),
     }
     .get(entry)
-    .unwrap_or(Cow::Owned(Json::Null))
+    .unwrap_or(Cow::Owned(JsonValue::Null))
 }
 
-fn member<'e>(of: Cow<'e, Json>, key: &Json) -> Result<Cow<'e, Json>, String> {
-    fn find<'v>(of: &'v Json, key: &Json) -> Option<&'v Json> {
-        match key {
-            Json::String(name) => of.get(name),
-            key => of.get(usize::try_from(key.as_i64()?).ok()?),
+fn member<'e, 't>(
+    of: Cow<'e, JsonValue<'t>>,
+    key: &JsonValue<'_>,
+) -> Result<Cow<'e, JsonValue<'t>>, String> {
+    fn find<'v, 't>(of: &'v JsonValue<'t>, key: &JsonValue<'_>) -> Option<&'v JsonValue<'t>> {
+        match (of, key) {
+            (JsonValue::Array(members), key) => members.get(usize::try_from(key.as_i64()?).ok()?),
+            (of, key) => of.get(key.as_str()?),
         }
     }
-    if !of.is_object() && !of.is_array() {
+    if !matches!(*of, JsonValue::Object(_) | JsonValue::Array(_)) {
         return Err(format!("{of} has no member {key}"));
     }
     Ok(match of {
-        Cow::Borrowed(of) => find(of, key).map_or(Cow::Owned(Json::Null), Cow::Borrowed),
+        Cow::Borrowed(of) => find(of, key).map_or(Cow::Owned(JsonValue::Null), Cow::Borrowed),
         Cow::Owned(of) => Cow::Owned(find(&of, key).cloned().unwrap_or_default()),
     })
 }
 
 /// Compares two texts. A value that does not exist is no match.
-fn texts(left: &Json, right: &Json, compare: impl Fn(&str, &str) -> bool) -> Result<bool, String> {
+fn texts(
+    left: &JsonValue<'_>,
+    right: &JsonValue<'_>,
+    compare: impl Fn(&str, &str) -> bool,
+) -> Result<bool, String> {
     match (left, right) {
-        (Json::Null, _) | (_, Json::Null) => Ok(false),
-        (Json::String(left), Json::String(right)) => Ok(compare(left, right)),
-        (Json::String(_), other) | (other, _) => Err(format!("{other} is not a text")),
+        (JsonValue::Null, _) | (_, JsonValue::Null) => Ok(false),
+        (JsonValue::String(left), JsonValue::String(right)) => Ok(compare(left, right)),
+        (JsonValue::String(_), other) | (other, _) => Err(format!("{other} is not a text")),
     }
 }
 
-fn binary(operator: Operator, left: &Json, right: &Json) -> Result<Json, String> {
+fn binary(
+    operator: Operator,
+    left: &JsonValue<'_>,
+    right: &JsonValue<'_>,
+) -> Result<JsonValue<'static>, String> {
     let ordered = |wanted: &[Ordering]| {
         let order = match (left, right) {
-            (Json::String(left), Json::String(right)) => Some(left.cmp(right)),
+            (JsonValue::String(left), JsonValue::String(right)) => Some(left.cmp(right)),
             _ => left
                 .as_f64()
                 .zip(right.as_f64())
                 .and_then(|(left, right)| left.partial_cmp(&right)),
         };
         let order = order.ok_or_else(|| format!("{left} and {right} cannot be compared"))?;
-        Ok(Json::Bool(wanted.contains(&order)))
+        Ok(JsonValue::Bool(wanted.contains(&order)))
     };
     let calculated = |integers: fn(i64, i64) -> i64, floats: fn(f64, f64) -> f64| match (
         left.as_i64().zip(right.as_i64()),
@@ -154,23 +165,27 @@ fn binary(operator: Operator, left: &Json, right: &Json) -> Result<Json, String>
         Operator::LessOrEqual => ordered(&[Ordering::Less, Ordering::Equal]),
         Operator::Greater => ordered(&[Ordering::Greater]),
         Operator::GreaterOrEqual => ordered(&[Ordering::Greater, Ordering::Equal]),
-        Operator::In => Ok(Json::Bool(match right {
-            Json::Array(members) => members.iter().any(|member| is_equal(member, left)),
-            Json::Object(members) => left.as_str().is_some_and(|key| members.contains_key(key)),
-            Json::Null => false,
+        Operator::In => Ok(JsonValue::Bool(match right {
+            JsonValue::Array(members) => members.iter().any(|member| is_equal(member, left)),
+            JsonValue::Object(members) => {
+                left.as_str().is_some_and(|key| members.get(key).is_some())
+            }
+            JsonValue::Null => false,
             other => return Err(format!("{other} has no members")),
         })),
         Operator::Contains => {
-            texts(left, right, |left, right| left.contains(right)).map(Json::from)
+            texts(left, right, |left, right| left.contains(right)).map(JsonValue::from)
         }
         Operator::StartsWith => {
-            texts(left, right, |left, right| left.starts_with(right)).map(Json::from)
+            texts(left, right, |left, right| left.starts_with(right)).map(JsonValue::from)
         }
         Operator::EndsWith => {
-            texts(left, right, |left, right| left.ends_with(right)).map(Json::from)
+            texts(left, right, |left, right| left.ends_with(right)).map(JsonValue::from)
         }
         Operator::Plus => match (left, right) {
-            (Json::String(left), Json::String(right)) => Ok(format!("{left}{right}").into()),
+            (JsonValue::String(left), JsonValue::String(right)) => {
+                Ok(format!("{left}{right}").into())
+            }
             _ => calculated(i64::wrapping_add, |left, right| left + right),
         },
         Operator::Minus => calculated(i64::wrapping_sub, |left, right| left - right),
@@ -182,14 +197,14 @@ fn binary(operator: Operator, left: &Json, right: &Json) -> Result<Json, String>
 }
 
 /// Numbers are equal whether they are whole numbers or not.
-fn is_equal(left: &Json, right: &Json) -> bool {
+fn is_equal(left: &JsonValue<'_>, right: &JsonValue<'_>) -> bool {
     match (left, right) {
-        (Json::Number(left), Json::Number(right)) => left.as_f64() == right.as_f64(),
+        (JsonValue::Number(left), JsonValue::Number(right)) => left.as_f64() == right.as_f64(),
         _ => left == right,
     }
 }
 
-fn call(function: Function, argument: &Json) -> Result<Json, String> {
+fn call(function: Function, argument: &JsonValue<'_>) -> Result<JsonValue<'static>, String> {
     let text = || {
         argument
             .as_str()
@@ -198,23 +213,23 @@ fn call(function: Function, argument: &Json) -> Result<Json, String> {
     Ok(match function {
         Function::Env => std::env::var(text()?).unwrap_or_default().into(),
         Function::Len => match argument {
-            Json::String(text) => text.chars().count().into(),
-            Json::Array(members) => members.len().into(),
-            Json::Object(members) => members.len().into(),
+            JsonValue::String(text) => (text.chars().count() as i64).into(),
+            JsonValue::Array(members) => (members.len() as i64).into(),
+            JsonValue::Object(members) => (members.len() as i64).into(),
             other => return Err(format!("{other} has no length")),
         },
         Function::Lower => text()?.to_lowercase().into(),
         Function::Upper => text()?.to_uppercase().into(),
-        Function::Trim => text()?.trim().into(),
+        Function::Trim => text()?.trim().to_owned().into(),
         Function::String => super::entry::text_of(argument).into(),
         Function::Type => match argument {
-            Json::Null => "nil",
-            Json::Bool(_) => "bool",
-            Json::Number(number) if number.is_f64() => "float",
-            Json::Number(_) => "int",
-            Json::String(_) => "string",
-            Json::Array(_) => "array",
-            Json::Object(_) => "map",
+            JsonValue::Null => "nil",
+            JsonValue::Bool(_) => "bool",
+            JsonValue::Number(number) if number.is_f64() => "float",
+            JsonValue::Number(_) => "int",
+            JsonValue::String(_) => "string",
+            JsonValue::Array(_) => "array",
+            JsonValue::Object(_) => "map",
         }
         .into(),
     })
@@ -223,7 +238,7 @@ fn call(function: Function, argument: &Json) -> Result<Json, String> {
 /// A value that may contain expressions: `EXPR(body.host)`, `host-EXPR(env("NAME"))`.
 #[derive(Debug, Clone)]
 pub(super) enum Template {
-    Constant(Json),
+    Constant(JsonValue<'static>),
     /// A whole value, which may have any type.
     Whole(Expression),
     /// Texts, each with the expression behind it.
@@ -234,7 +249,7 @@ impl Template {
     fn parse(text: &str) -> Result<Self, String> {
         const START: &str = "EXPR(";
         if !text.contains(START) {
-            return Ok(Template::Constant(text.into()));
+            return Ok(Template::Constant(text.to_owned().into()));
         }
         let (mut parts, mut rest) = (Vec::new(), text);
         while let Some((before, behind)) = rest.split_once(START) {
@@ -255,7 +270,7 @@ impl Template {
         Ok(Template::Text(parts))
     }
 
-    pub(super) fn value(&self, entry: &Entry) -> Result<Json, String> {
+    pub(super) fn value<'t>(&self, entry: &Entry<'t>) -> Result<JsonValue<'t>, String> {
         match self {
             Template::Constant(value) => Ok(value.clone()),
             Template::Whole(expression) => expression.value(entry),
@@ -282,7 +297,8 @@ impl FromValue for Template {
     fn from_value(value: &Value) -> Result<Self, ConversionError> {
         match value {
             Value::String(text) => Template::parse(text).map_err(ConversionError::new),
-            other => serde_json::to_value(other)
+            other => serde_json::to_string(other)
+                .and_then(|text| JsonValue::parse(&text.into()))
                 .map(Template::Constant)
                 .map_err(|error| ConversionError::new(error.to_string())),
         }

@@ -2,11 +2,11 @@
 //! language of expr-lang.org that conditions on logs use.
 
 use regex::Regex;
-use serde_json::Value as Json;
 
 use super::entry::Root;
 use alloy_config::{ConversionError, FromValue, Value};
 use alloy_go_compat::regex::go_regex;
+use alloy_otlp_core::JsonValue;
 
 /// The deepest nesting of an expression.
 const DEPTH_MAX: usize = 50;
@@ -17,7 +17,7 @@ pub(super) struct Expression(pub(super) Node);
 
 #[derive(Debug, Clone)]
 pub(super) enum Node {
-    Constant(Json),
+    Constant(JsonValue<'static>),
     List(Vec<Node>),
     Part(Root),
     Member(Box<Node>, Box<Node>),
@@ -253,7 +253,7 @@ impl Parser {
             let right = self.expression(precedence + 1)?;
             left = match (known, right) {
                 (Some((.., operator)), right) => Node::Binary(*operator, left.into(), right.into()),
-                (None, Node::Constant(Json::String(pattern))) => {
+                (None, Node::Constant(JsonValue::String(pattern))) => {
                     Node::Matches(left.into(), go_regex(&pattern)?)
                 }
                 (None, _) => return Err("the pattern behind matches must be a text".to_owned()),
@@ -275,13 +275,13 @@ impl Parser {
         self.at += 1;
         let node = match token {
             Token::Text(text) => Node::Constant(text.into()),
-            Token::Number(number) => Node::Constant(Json::Number(number)),
+            Token::Number(number) => Node::Constant(JsonValue::Number(number)),
             Token::Word(word) => match word.as_str() {
                 "not" | "!" => return Ok(Node::Not(self.expression(NOT)?.into())),
                 "-" => return Ok(Node::Negative(self.expression(NEGATIVE)?.into())),
                 "true" => Node::Constant(true.into()),
                 "false" => Node::Constant(false.into()),
-                "nil" | "null" => Node::Constant(Json::Null),
+                "nil" | "null" => Node::Constant(JsonValue::Null),
                 "body" | "$" => Node::Part(Root::Body),
                 "attributes" => Node::Part(Root::Attributes),
                 "resource" => Node::Part(Root::Resource),

@@ -1,22 +1,27 @@
 //! Takes the lines of a file, and hands them on as OTLP.
 
+use std::borrow::Cow;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use serde_json::{Map, Value as Json};
+use encoding_rs::UTF_8;
 
-use super::entry::Entry;
+use super::entry::{Entry, part_of};
 use super::evaluate::Template;
-use super::message::message;
+use super::message::write_entry;
 use super::pipeline::Pipeline;
 use crate::multiline::Multiline;
 use alloy_collector::Output;
 use alloy_component::log_source::Question;
 use alloy_component::{ConsumeError, Consumer, Unfinished};
 use alloy_formats::telemetry::{LogBatch, OtlpBatch, Page, Signal, write_metrics};
+use alloy_otlp_core::{JsonObject, JsonValue, RecordWriter};
 use alloy_tailing::is_cri_part;
+
+/// The usual size of a record beside its line.
+const RECORD_BYTES: usize = 96;
 
 /// How entries are made of lines.
 #[derive(Debug)]
@@ -48,8 +53,8 @@ pub(crate) struct Reader {
 }
 
 impl FileAttributes {
-    fn of(self, path: &str) -> Map<String, Json> {
-        let name = |path: &str| path.rsplit('/').next().unwrap_or_default().to_owned();
+    fn of<'t>(self, path: &'t str) -> JsonObject<'t> {
+        let name = |path: Cow<'t, str>| part_of(&path, path.rsplit('/').next().unwrap_or_default());
         let resolved = (self.resolved_name || self.resolved_path).then(|| {
             // A file that is gone keeps the path at which it was found.
             let resolved = std::fs::canonicalize(Path::new(path));
@@ -58,49 +63,53 @@ impl FileAttributes {
                 |path| path.to_string_lossy().into_owned(),
             )
         });
-        let resolved = resolved.unwrap_or_default();
+        let resolved = Cow::from(resolved.unwrap_or_default());
         let all = [
-            (self.name, "log.file.name", name(path)),
-            (self.path, "log.file.path", path.to_owned()),
+            (self.name, "log.file.name", name(path.into())),
+            (self.path, "log.file.path", path.into()),
             (
                 self.resolved_name,
                 "log.file.name_resolved",
-                name(&resolved),
+                name(resolved.clone()),
             ),
-            (
-                self.resolved_path,
-                "log.file.path_resolved",
-                resolved.clone(),
-            ),
+            (self.resolved_path, "log.file.path_resolved", resolved),
         ];
         all.into_iter()
             .filter(|(is_set, ..)| *is_set)
-            .map(|(_, name, value)| (name.to_owned(), value.into()))
+            .map(|(_, name, value)| (name.into(), JsonValue::String(value)))
             .collect()
     }
 }
 
 impl Settings {
-    /// Returns the entries of a batch, and the first line that later lines may continue.
-    fn entries(&self, batch: &LogBatch) -> (Vec<Entry>, Option<Unfinished>) {
-        let (mut entries, mut unfinished, mut index) = (Vec::new(), None, 0);
+    /// Calls `take` with each entry of a batch. Returns the first line that later lines may continue.
+    fn entries<'t>(
+        &'t self,
+        batch: &'t LogBatch,
+        mut take: impl FnMut(Entry<'t>),
+    ) -> Option<Unfinished> {
+        let (mut unfinished, mut index) = (None, 0);
         for stream in &batch.streams {
             let file = self
                 .file
                 .of(stream.labels.get("filename").unwrap_or_default());
+            let mut add = |from, text| {
+                if let Some(entry) = self.entry(from, text, &file) {
+                    take(entry);
+                }
+            };
             let lines = stream
                 .entries
                 .iter()
-                .map(|entry| String::from_utf8_lossy(&entry.line))
-                .enumerate();
+                .map(|entry| UTF_8.decode_without_bom_handling(&entry.line).0);
             let mut open: Option<(usize, String)> = None;
-            for (at, line) in lines {
+            for (at, line) in lines.enumerate() {
                 let Some(multiline) = &self.multiline else {
-                    entries.extend(self.entry(index + at, &line, &file));
+                    add(index + at, line);
                     continue;
                 };
                 if let Some((from, text)) = multiline.push(&mut open, index + at, &line) {
-                    entries.extend(self.entry(from, &text, &file));
+                    add(from, text.into());
                 }
             }
             if let Some((from, text)) = open {
@@ -115,15 +124,15 @@ impl Settings {
                         wait: self.flush_period,
                     }),
                 );
-                entries.extend(self.entry(from, &text, &file));
+                add(from, text.into());
             }
             index += stream.entries.len();
         }
-        (entries, unfinished)
+        unfinished
     }
 
-    /// Returns the entry of a text, unless it is empty.
-    fn entry(&self, from: usize, text: &str, file: &Map<String, Json>) -> Option<Entry> {
+    /// Returns a text without the spaces that its entry does not keep.
+    fn trimmed<'x>(&self, text: &'x str) -> &'x str {
         const SPACES: [char; 4] = ['\r', '\n', '\t', ' '];
         let text = if self.keeps_leading_spaces {
             text
@@ -131,16 +140,26 @@ impl Settings {
             text.trim_start_matches(SPACES)
         };
         // The end of a part is the middle of a line.
-        let text = if self.keeps_trailing_spaces || is_cri_part(text.as_bytes()) {
+        if self.keeps_trailing_spaces || is_cri_part(text.as_bytes()) {
             text
         } else {
             text.trim_end_matches(SPACES)
-        };
+        }
+    }
+
+    /// Returns the entry of a text, unless it is empty.
+    fn entry<'t>(
+        &'t self,
+        from: usize,
+        text: Cow<'t, str>,
+        file: &JsonObject<'t>,
+    ) -> Option<Entry<'t>> {
+        let text = part_of(&text, self.trimmed(&text));
         if text.is_empty() {
             return None;
         }
         let mut entry = Entry {
-            body: text.into(),
+            body: JsonValue::String(text),
             attributes: file.clone(),
             from,
             ..Entry::default()
@@ -148,11 +167,11 @@ impl Settings {
         for (name, value) in &self.attributes {
             // An expression that cannot be evaluated gives no attribute.
             let value = value.value(&entry).unwrap_or_default();
-            entry.attributes.insert(name.clone(), value);
+            entry.attributes.insert(name, value);
         }
         for (name, value) in &self.resource {
             let value = value.value(&entry).unwrap_or_default();
-            entry.resource.insert(name.clone(), value);
+            entry.resource.insert(name, value);
         }
         Some(entry)
     }
@@ -161,8 +180,14 @@ impl Settings {
 impl Reader {
     /// Returns the records of a batch as one message.
     pub(super) fn message(&self, batch: &LogBatch) -> OtlpBatch {
-        let entries = self.settings.pipeline.run(self.settings.entries(batch).0);
-        message(&entries, batch.taken_ns)
+        let lines = batch.streams.iter().flat_map(|stream| &stream.entries);
+        let mut writer =
+            RecordWriter::with_capacity(lines.map(|entry| entry.line.len() + RECORD_BYTES).sum());
+        let mut write = |entry: &Entry<'_>| write_entry(&mut writer, entry, batch.taken_ns);
+        let mut run = self.settings.pipeline.run(&mut write);
+        self.settings.entries(batch, |entry| run.push(0, entry));
+        run.finish();
+        writer.finish()
     }
 
     /// Writes the number of entries that operators could not handle.
@@ -201,8 +226,9 @@ impl Consumer<LogBatch> for Reader {
     }
 
     fn unfinished(&self, batch: &LogBatch) -> Option<Unfinished> {
-        let (entries, unfinished) = self.settings.entries(batch);
-        Unfinished::both(unfinished, self.settings.pipeline.unfinished(entries))
+        let mut trial = self.settings.pipeline.trial();
+        let unfinished = self.settings.entries(batch, |entry| trial.push(0, entry));
+        Unfinished::both(unfinished, trial.unfinished())
     }
 
     async fn flush(&self) {

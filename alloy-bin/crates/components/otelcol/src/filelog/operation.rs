@@ -1,6 +1,6 @@
 //! The operators: they change, drop or pass on entries.
 
-use serde_json::{Map, Value as Json};
+use std::borrow::Cow;
 
 use super::container::Container;
 use super::details::{Scope, Severity, Time, Trace};
@@ -9,6 +9,7 @@ use super::evaluate::Template;
 use super::expression::Expression;
 use super::parsers::Parser;
 use super::recombine::Recombine;
+use alloy_otlp_core::{JsonObject, JsonValue};
 
 #[derive(Debug, Clone)]
 pub(super) enum Operation {
@@ -47,12 +48,12 @@ pub(super) enum Next<'o> {
     /// The entry is dropped on purpose.
     Dropped,
     /// The entry is joined with others first. The key names its source.
-    Join(&'o Recombine, String, bool),
+    Join(&'o Recombine, Cow<'o, str>, bool),
 }
 
 impl Operation {
     /// Changes the entry. After an error it may be changed in part.
-    pub(super) fn apply(&self, entry: &mut Entry) -> Result<Next<'_>, String> {
+    pub(super) fn apply<'t>(&'t self, entry: &mut Entry<'t>) -> Result<Next<'t>, String> {
         let missing = |field: &Field| format!("the entry has no {field}");
         match self {
             Operation::Noop => {}
@@ -87,7 +88,7 @@ impl Operation {
                     if route.condition.holds(entry).unwrap_or(false) {
                         for (name, value) in &route.attributes {
                             let value = value.value(entry)?;
-                            entry.attributes.insert(name.clone(), value);
+                            entry.attributes.insert(name, value);
                         }
                         return Ok(Next::Route(route));
                     }
@@ -96,13 +97,9 @@ impl Operation {
             }
             Operation::Container(container, recombine) => {
                 let is_partial = container.parse(entry)?;
-                if entry.attributes.contains_key("logtag") {
-                    let stream = entry
-                        .attributes
-                        .get("log.iostream")
-                        .and_then(Json::as_str)
-                        .unwrap_or_default();
-                    return Ok(Next::Join(recombine, stream.to_owned(), !is_partial));
+                if entry.attributes.get("logtag").is_some() {
+                    let stream = recombine.source.text(entry).unwrap_or_default();
+                    return Ok(Next::Join(recombine, stream, !is_partial));
                 }
             }
             Operation::Recombine(recombine) => {
@@ -115,16 +112,16 @@ impl Operation {
 }
 
 /// Removes everything from the parts that the fields name, but the fields.
-fn retain(fields: &[Field], entry: &mut Entry) -> Result<(), String> {
+fn retain<'t>(fields: &'t [Field], entry: &mut Entry<'t>) -> Result<(), String> {
     let kept: Vec<_> = fields
         .iter()
         .map(|field| field.get(entry).map(|value| value.into_owned()))
         .collect();
     for field in fields {
         match field.root {
-            Root::Body => entry.body = Json::Null,
-            Root::Attributes => entry.attributes = Map::new(),
-            Root::Resource => entry.resource = Map::new(),
+            Root::Body => entry.body = JsonValue::Null,
+            Root::Attributes => entry.attributes = JsonObject::new(),
+            Root::Resource => entry.resource = JsonObject::new(),
         }
     }
     let kept = fields
@@ -136,18 +133,12 @@ fn retain(fields: &[Field], entry: &mut Entry) -> Result<(), String> {
 }
 
 /// Moves the members of an object one level up.
-fn flatten(field: &Field, entry: &mut Entry) -> Result<(), String> {
-    if !field.get(entry).is_some_and(|value| value.is_object()) {
-        return Err(format!("{field} is not an object"));
+fn flatten<'t>(field: &'t Field, entry: &mut Entry<'t>) -> Result<(), String> {
+    let is_object = matches!(field.get(entry).as_deref(), Some(JsonValue::Object(_)));
+    if is_object && let Some(JsonValue::Object(members)) = field.remove(entry) {
+        let parent = &field.keys[..field.keys.len().saturating_sub(1)];
+        field.object(entry, parent).merge(members);
+        return Ok(());
     }
-    let members = field.remove(entry).unwrap_or_default();
-    let parent = Field {
-        root: field.root,
-        keys: field
-            .keys
-            .split_last()
-            .map(|(_, path)| path.to_vec())
-            .unwrap_or_default(),
-    };
-    parent.set(entry, members)
+    Err(format!("{field} is not an object"))
 }

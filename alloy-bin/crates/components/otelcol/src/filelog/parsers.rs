@@ -1,10 +1,12 @@
 //! The parsers: from the text of a field to other fields.
 
+use std::borrow::Cow;
+
 use regex::Regex;
-use serde_json::{Map, Number, Value as Json};
 
 use super::details::Details;
-use super::entry::{Entry, Field};
+use super::entry::{Entry, Field, part_of};
+use alloy_otlp_core::{JsonObject, JsonValue};
 
 /// The operators whose names end with `_parser`.
 #[derive(Debug, Clone)]
@@ -31,16 +33,14 @@ pub(super) enum Format {
 }
 
 impl Parser {
-    pub(super) fn parse(&self, entry: &mut Entry) -> Result<(), String> {
-        let text = self
-            .from
-            .get(entry)
-            .ok_or_else(|| format!("the entry has no {}", self.from))?;
-        let text = text
-            .as_str()
-            .ok_or_else(|| format!("{} is not a text", self.from))?;
-        let fields = self.format.fields(text)?;
-        self.to.set(entry, Json::Object(fields))?;
+    pub(super) fn parse<'t>(&'t self, entry: &mut Entry<'t>) -> Result<(), String> {
+        let from = &self.from;
+        let text = from.text(entry).ok_or_else(|| match from.get(entry) {
+            Some(_) => format!("{from} is not a text"),
+            None => format!("the entry has no {from}"),
+        })?;
+        let fields = self.format.fields(&text)?;
+        self.to.set(entry, fields)?;
         if let Some(body) = self.body.as_ref().and_then(|field| field.get(entry)) {
             let body = body.into_owned();
             entry.body = body;
@@ -50,23 +50,28 @@ impl Parser {
 }
 
 impl Format {
-    fn fields(&self, text: &str) -> Result<Map<String, Json>, String> {
+    /// Returns an object.
+    fn fields<'t>(&'t self, text: &Cow<'t, str>) -> Result<JsonValue<'t>, String> {
         match self {
             Format::Regex(regex) => {
                 let found = regex
                     .captures(text)
                     .ok_or("the regular expression does not match")?;
-                let names = regex.capture_names().flatten();
-                let value = |name| found.name(name).map_or("", |group| group.as_str());
-                Ok(names
-                    .map(|name| (name.to_owned(), value(name).into()))
-                    .collect())
+                let mut fields = Vec::with_capacity(found.len());
+                for (name, group) in regex.capture_names().zip(found.iter()) {
+                    if let Some(name) = name {
+                        let value = part_of(text, group.map_or("", |group| group.as_str()));
+                        fields.push((name.into(), JsonValue::String(value)));
+                    }
+                }
+                Ok(JsonValue::Object(fields.into()))
             }
             Format::Json { parses_ints } => {
-                let mut fields: Map<String, Json> = alloy_formats::lenient_json(text)
+                let object = json_object(text)
                     .map_err(|error| format!("it is not a JSON object: {error}"))?;
+                let mut fields = JsonValue::Object(object);
                 if !parses_ints {
-                    fields.values_mut().for_each(with_fractions);
+                    fields.make_numbers_floats();
                 }
                 Ok(fields)
             }
@@ -78,26 +83,25 @@ impl Format {
                     return Err("the text is empty".to_owned());
                 }
                 let pair = |pair: String| match pair.split_once(delimiter) {
-                    Some((name, value)) => Ok((name.trim().to_owned(), value.trim().into())),
+                    Some((name, value)) => Ok((
+                        name.trim().to_owned().into(),
+                        value.trim().to_owned().into(),
+                    )),
                     None => Err(format!("{pair:?} has no {delimiter:?}")),
                 };
-                pairs(text, pair_delimiter)?.into_iter().map(pair).collect()
+                let fields: Result<_, _> =
+                    pairs(text, pair_delimiter)?.into_iter().map(pair).collect();
+                fields.map(JsonValue::Object)
             }
         }
     }
 }
 
-/// Turns whole numbers into numbers with a fraction, as the Collector reads JSON.
-fn with_fractions(value: &mut Json) {
-    match value {
-        Json::Number(number) => {
-            if let Some(float) = number.as_f64().and_then(Number::from_f64) {
-                *number = float;
-            }
-        }
-        Json::Array(members) => members.iter_mut().for_each(with_fractions),
-        Json::Object(members) => members.values_mut().for_each(with_fractions),
-        Json::Null | Json::Bool(_) | Json::String(_) => {}
+/// Parses a JSON object.
+pub(super) fn json_object<'t>(text: &Cow<'t, str>) -> Result<JsonObject<'t>, String> {
+    match JsonValue::parse(text).map_err(|error| error.to_string())? {
+        JsonValue::Object(members) => Ok(members),
+        _ => Err("it has another type of value".to_owned()),
     }
 }
 

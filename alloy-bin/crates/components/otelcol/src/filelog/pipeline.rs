@@ -44,45 +44,36 @@ impl Pipeline {
 
     /// Returns true if an operator joins entries.
     pub(super) fn joins(&self) -> bool {
-        let joins = |operator: &Operator| {
+        self.last_joining().is_some()
+    }
+
+    /// Returns a run that passes the entries behind the last operator to `output`.
+    pub(super) fn run<'t, 'o>(&'t self, output: &'o mut dyn FnMut(&Entry<'_>)) -> Run<'t, 'o> {
+        Run {
+            pipeline: self,
+            operators: &self.operators,
+            groups: BTreeMap::new(),
+            output: Some(output),
+        }
+    }
+
+    /// Returns a run that only finds out which entries are unfinished. The same entries come again.
+    pub(super) fn trial(&self) -> Run<'_, '_> {
+        Run {
+            pipeline: self,
+            operators: &self.operators[..self.last_joining().map_or(0, |at| at + 1)],
+            groups: BTreeMap::new(),
+            output: None,
+        }
+    }
+
+    fn last_joining(&self) -> Option<usize> {
+        self.operators.iter().rposition(|operator| {
             matches!(
                 operator.operation,
                 Operation::Container(..) | Operation::Recombine(_)
             )
-        };
-        self.operators.iter().any(joins)
-    }
-
-    /// Returns the entries behind the last operator.
-    pub(super) fn run(&self, entries: Vec<Entry>) -> Vec<Entry> {
-        let mut run = Run {
-            pipeline: self,
-            groups: BTreeMap::new(),
-            done: Vec::new(),
-            is_trial: false,
-        };
-        entries.into_iter().for_each(|entry| run.push(0, entry));
-        run.finish()
-    }
-
-    /// Returns the first line that later lines may continue.
-    pub(super) fn unfinished(&self, entries: Vec<Entry>) -> Option<Unfinished> {
-        let mut run = Run {
-            pipeline: self,
-            groups: BTreeMap::new(),
-            done: Vec::new(),
-            is_trial: true,
-        };
-        entries.into_iter().for_each(|entry| run.push(0, entry));
-        let open = run
-            .groups
-            .values()
-            .flat_map(|(recombine, groups)| groups.iter().map(|group| (*recombine, group)));
-        let one = |(recombine, group): (&Recombine, &Group)| Unfinished {
-            from: group.from(),
-            wait: recombine.wait,
-        };
-        open.map(one).map(Some).fold(None, Unfinished::both)
+        })
     }
 
     /// Returns the number of entries that each operator could not handle.
@@ -128,21 +119,23 @@ fn indices(operators: &[Operator], at: usize, ids: &[String]) -> Result<Vec<usiz
     ids.iter().map(index).collect()
 }
 
-struct Run<'p> {
-    pipeline: &'p Pipeline,
+/// The way of the entries of one batch. They pass one by one, so the next one can use the memory of the last.
+pub(super) struct Run<'t, 'o> {
+    pipeline: &'t Pipeline,
+    /// The first operators of the pipeline, as far as this run needs them.
+    operators: &'t [Operator],
     /// The unfinished groups of each operator that joins entries.
-    groups: BTreeMap<usize, (&'p Recombine, Vec<Group>)>,
-    done: Vec<Entry>,
-    /// True if the same entries come again.
-    is_trial: bool,
+    groups: BTreeMap<usize, (&'t Recombine, Vec<Group<'t>>)>,
+    /// The taker of the entries behind the last operator. A trial has none.
+    output: Option<&'o mut dyn FnMut(&Entry<'_>)>,
 }
 
-impl<'p> Run<'p> {
+impl<'t> Run<'t, '_> {
     /// Passes an entry to the operator `at`.
-    fn push(&mut self, at: usize, mut entry: Entry) {
+    pub(super) fn push(&mut self, at: usize, mut entry: Entry<'t>) {
         let pipeline = self.pipeline;
-        let Some(operator) = pipeline.operators.get(at) else {
-            return self.done.push(entry);
+        let Some(operator) = self.operators.get(at) else {
+            return self.output.iter_mut().for_each(|output| output(&entry));
         };
         let applied = match operator
             .condition
@@ -165,8 +158,12 @@ impl<'p> Run<'p> {
                     .groups
                     .entry(at)
                     .or_insert_with(|| (recombine, Vec::new()));
-                for complete in recombine.push(groups, source, is_match, entry) {
-                    self.send(&pipeline.outputs[at], complete);
+                let (before, own) = recombine.push(groups, source, is_match, entry);
+                if let Some(before) = before {
+                    self.send(&pipeline.outputs[at], before);
+                }
+                if let Some(own) = own {
+                    self.send(&pipeline.outputs[at], own);
                 }
             }
             Err(error) => {
@@ -178,7 +175,7 @@ impl<'p> Run<'p> {
         }
     }
 
-    fn send(&mut self, outputs: &[usize], entry: Entry) {
+    fn send(&mut self, outputs: &[usize], entry: Entry<'t>) {
         let Some((last, others)) = outputs.split_last() else {
             return;
         };
@@ -190,7 +187,7 @@ impl<'p> Run<'p> {
 
     /// Counts a failure. Only the first one of an operator is logged, or its lines could fill the log.
     fn report(&self, at: usize, error: &str) {
-        if self.is_trial {
+        if self.output.is_none() {
             return;
         }
         let operator = &self.pipeline.operators[at];
@@ -201,14 +198,24 @@ impl<'p> Run<'p> {
         }
     }
 
-    /// Finishes all groups, and returns the entries behind the last operator.
-    fn finish(mut self) -> Vec<Entry> {
+    /// Returns the first line that later lines may continue.
+    pub(super) fn unfinished(&self) -> Option<Unfinished> {
+        let open = self.groups.values().flat_map(|(recombine, groups)| {
+            groups.iter().map(|group| Unfinished {
+                from: group.from(),
+                wait: recombine.wait,
+            })
+        });
+        open.map(Some).fold(None, Unfinished::both)
+    }
+
+    /// Finishes all groups.
+    pub(super) fn finish(mut self) {
         // Operators only have outputs behind them, so a finished operator gets no further entries.
         while let Some((at, (recombine, groups))) = self.groups.pop_first() {
             for group in groups {
                 self.send(&self.pipeline.outputs[at], group.finish(recombine));
             }
         }
-        self.done
     }
 }

@@ -9,7 +9,7 @@ use super::*;
 use crate::test_tools::decode;
 use alloy_component::{Consumer, Unfinished};
 use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream};
-use alloy_otlp_core::otlp_to_json;
+use alloy_otlp_core::{JsonValue, otlp_to_json};
 
 /// Writes a value in the configuration language.
 fn written(value: &Json) -> String {
@@ -192,7 +192,10 @@ fn what_may_continue_stays_in_the_file() {
         "2024-05-06T07:08:09Z stdout F a",
     );
     check(container.clone(), &[whole, partial], Some((1, 5000)));
-    check(container, &[partial, whole], None);
+    check(container.clone(), &[partial, whole], None);
+    let noop = json!({"type": "noop"});
+    let between = json!({"operators": [noop, container["operators"][0], noop]});
+    check(between, &[whole, partial], Some((1, 5000)));
     let first = json!({"operators": [{"type": "recombine", "combine_field": "body",
         "is_first_entry": "body matches \"^A\"", "force_flush_period": "1s"}]});
     check(first, &["A", "b", "A", "b"], Some((2, 1000)));
@@ -265,8 +268,8 @@ fn wrong_operators_are_named_with_their_place() {
 #[test]
 fn expressions_have_the_meaning_of_expr() {
     let entry = entry::Entry {
-        body: json!({"level": "error", "n": 5, "list": [1, "a"]}),
-        attributes: Map::from_iter([("log.file.name".to_owned(), "a.log".into())]),
+        body: JsonValue::parse(&r#"{"level": "error", "n": 5, "list": [1, "a"]}"#.into()).unwrap(),
+        attributes: vec![("log.file.name".into(), "a.log".into())].into(),
         ..entry::Entry::default()
     };
     let check = |text: &str, expected: Result<bool, &str>| {

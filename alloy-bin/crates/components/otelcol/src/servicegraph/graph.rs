@@ -5,15 +5,14 @@ use std::time::{Duration, Instant};
 use super::edges::{Edge, Edges, Key, Pairing, SPAN_ID_BYTES};
 use super::settings::Settings;
 use crate::spanmetrics::{
-    ArrivalTime, Histogram, LONG_KEYS_BYTES_MAX, Owned, Room, Series, SeriesSize, Start, Table,
-    excess,
+    ArrivalTime, LONG_KEYS_BYTES_MAX, Owned, Room, Series, SeriesSize, Start, Table, excess,
 };
 use alloy_formats::proto::otlp::span_kind::{CLIENT, CONSUMER, PRODUCER, SERVER};
 use alloy_formats::proto::otlp::status_code::ERROR;
 use alloy_formats::telemetry::{OtlpBatch, metrics};
 use alloy_otlp_core::{
-    AnyValue, Attributes, MetricKind, NewMetric, NewResource, NewScope, OtlpItem, Scalar,
-    for_each_otlp_item, new_otlp_metrics,
+    AnyValue, Attributes, MetricKind, NewMetric, NewResource, NewScope, OtlpItem, ResourceItems,
+    Scalar, new_otlp_metrics,
 };
 use alloy_system::{Reason, discard};
 
@@ -31,6 +30,9 @@ const SERIES_AGE_MAX: Duration = Duration::from_secs(15 * 60);
 const SERIES_MAX: usize = 100_000;
 /// The memory of a pair, in histograms: it has two, and a counter or two.
 const SERIES_PER_PAIR: usize = 3;
+
+/// The usual size of the key of a series.
+const KEY_BYTES: usize = 128;
 
 /// The requests between services.
 pub(crate) struct Graph {
@@ -93,11 +95,11 @@ impl Graph {
     /// Adds the spans of a message.
     pub(crate) fn add(&mut self, batch: &OtlpBatch) {
         let (now, dropped) = (Instant::now(), self.counts.dropped);
-        for_each_otlp_item(batch, |span| {
-            if let Some(service) = span.resource.text("service.name") {
-                self.add_span(span, &service, now);
+        for spans in ResourceItems::of(batch) {
+            if let Some(service) = spans.resource.text("service.name") {
+                spans.for_each(&mut |span| self.add_span(span, &service, now));
             }
-        });
+        }
         if self.counts.dropped > dropped {
             discard(&STORE_FULL, self.counts.dropped - dropped, "");
         }
@@ -260,40 +262,45 @@ impl Graph {
             instant: now,
         };
         let marks = self.settings.marks_virtual_nodes;
-        let attributes = || attributes(edge, marks);
-        let key = attributes()
-            .iter()
-            .fold(Vec::new(), |mut key, (name, value)| {
-                key.extend([name.as_bytes(), &[0], value.to_text().as_bytes(), &[0]].concat());
-                key
+        let mut key = Vec::with_capacity(KEY_BYTES);
+        for_each_attribute(edge, marks, |name, value| {
+            let text = match value {
+                Scalar::Text(text) => text,
+                Scalar::Bool(true) => "true",
+                _ => "false",
+            };
+            for part in [name, text] {
+                key.extend_from_slice(part.as_bytes());
+                key.push(0);
+            }
+        });
+        let attributes = || {
+            let mut all = Owned::new();
+            for_each_attribute(edge, marks, |name, value| {
+                all.push((name.to_owned(), AnyValue::of(value)))
             });
+            all
+        };
         let bytes = SERIES_PER_PAIR * self.series_size().of_one(key.len());
         let instance = self.instance.as_deref();
-        let is_short =
-            excess(&key) == 0 || self.totals.long_bytes() + excess(&key) <= LONG_KEYS_BYTES_MAX;
-        let has_room = self.totals.has(&key)
-            || self.totals.len() < SERIES_MAX && is_short && self.room.admit(bytes);
-        self.totals
-            .series(&key, has_room, now, instance, attributes)
-            .0
-            .count += 1;
+        let may_grow = self.totals.len() < SERIES_MAX
+            && (excess(&key) == 0
+                || self.totals.long_bytes() + excess(&key) <= LONG_KEYS_BYTES_MAX);
+        let has_room = || may_grow && self.room.admit(bytes);
+        let (total, fits) = self
+            .totals
+            .series(&key, has_room, now, instance, attributes);
+        total.count += 1;
         if edge.has_failed {
-            self.failed
-                .series(&key, has_room, now, instance, attributes)
-                .0
-                .count += 1;
+            let (failed, _) = self.failed.series(&key, || fits, now, instance, attributes);
+            failed.count += 1;
         }
-        let buckets = &self.settings.buckets;
         for (table, duration) in [
             (&mut self.of_servers, edge.server_duration),
             (&mut self.of_clients, edge.client_duration),
         ] {
-            let series = table.series(&key, has_room, now, instance, attributes).0;
-            let histogram = series.histogram.take().or_else(|| Histogram::new(buckets));
-            series.histogram = histogram.map(|mut histogram| {
-                histogram.observe(duration, 1, buckets);
-                histogram
-            });
+            let (series, _) = table.series(&key, || fits, now, instance, attributes);
+            series.observe(duration, 1, &self.settings.buckets);
         }
     }
 
@@ -368,24 +375,20 @@ fn first(names: &[impl AsRef<str>], sources: &[&Attributes<'_>]) -> Option<Strin
         .map(std::borrow::Cow::into_owned)
 }
 
-fn attributes(edge: &Edge, marks_virtual_nodes: bool) -> Owned {
-    let text = |name: &str, value: &str| (name.to_owned(), AnyValue::text(value));
-    let mut all = vec![
-        text("client", &edge.client),
-        text("server", &edge.server),
-        text("connection_type", edge.connection),
-        (
-            "failed".to_owned(),
-            AnyValue::of(Scalar::Bool(edge.has_failed)),
-        ),
-    ];
-    all.extend(
-        edge.dimensions
-            .iter()
-            .map(|(name, value)| text(name, value)),
-    );
-    if marks_virtual_nodes {
-        all.push(text("virtual_node", edge.virtual_node));
+/// Calls `each` with the attributes of a request's series, which are texts and truth values.
+fn for_each_attribute(
+    edge: &Edge,
+    marks_virtual_nodes: bool,
+    mut each: impl FnMut(&str, Scalar<'_>),
+) {
+    each("client", Scalar::Text(&edge.client));
+    each("server", Scalar::Text(&edge.server));
+    each("connection_type", Scalar::Text(edge.connection));
+    each("failed", Scalar::Bool(edge.has_failed));
+    for (name, value) in &edge.dimensions {
+        each(name, Scalar::Text(value));
     }
-    all
+    if marks_virtual_nodes {
+        each("virtual_node", Scalar::Text(edge.virtual_node));
+    }
 }

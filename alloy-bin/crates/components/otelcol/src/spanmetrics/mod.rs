@@ -17,7 +17,6 @@ mod series;
 mod totals;
 
 pub(crate) use self::arguments::{BOUNDS_MS, Buckets, Settings};
-pub(crate) use self::histogram::Histogram;
 pub(crate) use self::room::{Room, SeriesSize};
 pub(crate) use self::series::{
     ArrivalTime, INSTANCE, LONG_KEYS_BYTES_MAX, Owned, Series, Start, Table, excess,

@@ -1,8 +1,11 @@
 //! One series of a metric, and the table of all series.
 
-use std::collections::HashMap;
+use std::hash::{BuildHasher as _, RandomState};
 use std::time::{Duration, Instant};
 
+use hashbrown::HashTable;
+
+use super::arguments::Buckets;
 use super::histogram::Histogram;
 use alloy_otlp_core::{
     AnyValue, ExponentialValue, NewExemplar, NewPoint, NewValue, Scalar, time_of_zero,
@@ -58,7 +61,8 @@ pub(crate) struct Example {
 /// The series of a metric.
 #[derive(Debug, Default)]
 pub(crate) struct Table {
-    all: HashMap<Key, Series>,
+    all: HashTable<(Key, Series)>,
+    hasher: RandomState,
     /// The sum of [`excess`] over all keys.
     long_bytes: usize,
 }
@@ -89,51 +93,69 @@ impl Table {
         self.long_bytes
     }
 
-    pub(crate) fn has(&self, key: &[u8]) -> bool {
-        self.all.contains_key(key)
-    }
-
-    /// Returns the series with this key, or a new one. If there are too many, it is the one that takes
-    /// all others, and the second value is false. A new series gets `instance` as its attribute [`INSTANCE`].
+    /// Returns the series with this key, or a new one if `has_room` allows it. Otherwise it is the one that takes all
+    /// others, and the second value is false. A new series gets `instance` as its attribute [`INSTANCE`].
     pub(crate) fn series(
         &mut self,
         key: &[u8],
-        has_room: bool,
+        has_room: impl FnOnce() -> bool,
         now: ArrivalTime,
         instance: Option<&str>,
         attributes: impl FnOnce() -> Owned,
     ) -> (&mut Series, bool) {
-        let is_known = self.all.contains_key(key);
-        let (key, fits) = if is_known || has_room {
-            (key, true)
-        } else {
-            (OVERFLOW.as_bytes(), false)
-        };
-        if !self.all.contains_key(key) {
-            let mut attributes = if fits { attributes() } else { overflow() };
-            if let Some(instance) =
-                instance.filter(|_| attributes.iter().all(|(name, _)| name != INSTANCE))
-            {
-                attributes.push((INSTANCE.to_owned(), AnyValue::text(instance)));
+        let (index, fits) = match self.index(key) {
+            Some(index) => (index, true),
+            None if has_room() => (self.insert(key, attributes(), now, instance), true),
+            None => {
+                let key = OVERFLOW.as_bytes();
+                let known = self.index(key);
+                (
+                    known.unwrap_or_else(|| self.insert(key, overflow(), now, instance)),
+                    false,
+                )
             }
-            let series = Series {
-                attributes,
-                count: 0,
-                histogram: None,
-                examples: Vec::new(),
-                since_ns: now.unix_ns,
-                is_new: true,
-                seen: now.instant,
-            };
-            self.all.insert(key.to_vec(), series);
-            self.long_bytes += excess(key);
-        }
-        let series = self
+        };
+        let (_, series) = self
             .all
-            .get_mut(key)
-            .expect("it was inserted if it was not there");
+            .get_bucket_mut(index)
+            .expect("it was found or inserted");
         series.seen = now.instant;
         (series, fits)
+    }
+
+    fn index(&self, key: &[u8]) -> Option<usize> {
+        self.all
+            .find_bucket_index(self.hasher.hash_one(key), |(other, _)| other == key)
+    }
+
+    /// Adds a series, and returns its index.
+    fn insert(
+        &mut self,
+        key: &[u8],
+        mut attributes: Owned,
+        now: ArrivalTime,
+        instance: Option<&str>,
+    ) -> usize {
+        if let Some(instance) =
+            instance.filter(|_| attributes.iter().all(|(name, _)| name != INSTANCE))
+        {
+            attributes.push((INSTANCE.to_owned(), AnyValue::text(instance)));
+        }
+        let series = Series {
+            attributes,
+            count: 0,
+            histogram: None,
+            examples: Vec::new(),
+            since_ns: now.unix_ns,
+            is_new: true,
+            seen: now.instant,
+        };
+        self.long_bytes += excess(key);
+        let hash = |key: &[u8]| self.hasher.hash_one(key);
+        let entry = self
+            .all
+            .insert_unique(hash(key), (key.to_vec(), series), |(key, _)| hash(key));
+        entry.bucket_index()
     }
 
     /// Returns the data points. `since` gives the start of a series, and `value` its value.
@@ -186,12 +208,12 @@ impl Table {
     }
 
     pub(crate) fn keys(&self) -> impl Iterator<Item = &Key> {
-        self.all.keys()
+        self.all.iter().map(|(key, _)| key)
     }
 
     /// Handles that all series were sent.
     pub(crate) fn sent(&mut self) {
-        for series in self.all.values_mut() {
+        for (_, series) in &mut self.all {
             series.is_new = false;
             series.examples.clear();
         }
@@ -200,8 +222,8 @@ impl Table {
     /// Forgets the series without a span for the given time; zero means that none is.
     pub(crate) fn forget(&mut self, age_max: Duration, now: Instant) {
         self.all
-            .retain(|_, series| age_max.is_zero() || now.duration_since(series.seen) < age_max);
-        self.long_bytes = self.all.keys().map(|key| excess(key)).sum();
+            .retain(|(_, series)| age_max.is_zero() || now.duration_since(series.seen) < age_max);
+        self.long_bytes = self.keys().map(|key| excess(key)).sum();
     }
 }
 
@@ -233,10 +255,13 @@ impl Series {
         NewValue::Int(i64::try_from(self.count).unwrap_or(i64::MAX))
     }
 
-    /// Adds an example if there is room for one.
-    pub(crate) fn show(&mut self, example: Option<&Example>, most: usize) {
-        if let Some(example) = example.filter(|_| self.examples.len() < most) {
-            self.examples.push(example.clone());
+    /// Adds a duration that stands for several spans.
+    pub(crate) fn observe(&mut self, duration: f64, times: u64, buckets: &Buckets) {
+        if self.histogram.is_none() {
+            self.histogram = Histogram::new(buckets);
+        }
+        if let Some(histogram) = &mut self.histogram {
+            histogram.observe(duration, times, buckets);
         }
     }
 }

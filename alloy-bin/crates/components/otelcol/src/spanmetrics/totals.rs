@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use super::arguments::{Buckets, Settings};
 use super::dimensions::{Dimensions, SERVICE_NAME, SPAN_KIND, SPAN_NAME, STATUS_CODE};
-use super::histogram::Histogram;
 use super::room::{Room, SeriesSize};
 use super::series::{
     ArrivalTime, Example, INSTANCE, Key, LONG_KEYS_BYTES_MAX, OVERFLOW, Owned, Start, Table,
@@ -15,8 +14,8 @@ use alloy_collector::sampling::TraceState;
 use alloy_collector::span_kind_name;
 use alloy_formats::telemetry::{OtlpBatch, random};
 use alloy_otlp_core::{
-    AnyValue, Attributes, MetricKind, NewMetric, NewResource, NewScope, OtlpItem,
-    for_each_otlp_item, new_otlp_metrics,
+    AnyValue, Attributes, MetricKind, NewMetric, NewResource, NewScope, OtlpItem, ResourceItems,
+    new_otlp_metrics,
 };
 
 /// The largest number of series of all resources. Each has about a KiB. Spans of further resources are counted
@@ -53,8 +52,31 @@ struct Resource {
 /// The data of a span that all metrics use.
 struct Span<'s, 'i, 'b> {
     item: &'s OtlpItem<'i, 'b>,
-    service: &'s str,
+    /// The attributes that the metrics always have.
+    fixed: [(&'static str, &'s str); 4],
     settings: &'s Settings,
+    duration: f64,
+    /// The number of spans that it stands for.
+    stands_for: u64,
+}
+
+/// The parts of the totals that the spans of a resource change beside their tables.
+struct Counting<'t> {
+    settings: &'t Settings,
+    instance: Option<&'t str>,
+    series: &'t mut usize,
+    long_bytes: &'t mut usize,
+    room: &'t mut Room,
+    now: ArrivalTime,
+    /// The key of the last series, whose memory the next one uses.
+    key: Key,
+}
+
+/// The value that a span adds to a series.
+#[derive(Clone, Copy)]
+enum Measure {
+    Count,
+    Duration,
 }
 
 impl Totals {
@@ -85,15 +107,15 @@ impl Totals {
             unix_ns,
             instant: Instant::now(),
         };
-        for_each_otlp_item(batch, |item| {
-            if let Some(service) = item.resource.text(SERVICE_NAME) {
-                self.add_span(item, &service, now);
+        for spans in ResourceItems::of(batch) {
+            if let Some(service) = spans.resource.text(SERVICE_NAME) {
+                self.add_resource(&spans, &service, now);
             }
-        });
+        }
         self.room.report();
     }
 
-    fn add_span(&mut self, item: &OtlpItem<'_, '_>, service: &str, now: ArrivalTime) {
+    fn add_resource(&mut self, spans: &ResourceItems<'_>, service: &str, now: ArrivalTime) {
         let Totals {
             settings,
             instance,
@@ -103,12 +125,12 @@ impl Totals {
             room,
             ..
         } = self;
-        let (counter_size, histogram_size) = sizes(settings);
-        let mut key = resource_key(item.resource, &settings.resource_key);
+        let (counter_size, _) = sizes(settings);
+        let mut key = resource_key(&spans.resource, &settings.resource_key);
         // Each resource has a series at least, so this limits their number, too.
         let has_room = resources.contains_key(&key)
             || *series < SERIES_MAX && {
-                let bytes = bytes_of_resource(item.resource.iter());
+                let bytes = bytes_of_resource(spans.resource.iter());
                 admit(long_bytes, bytes.saturating_sub(RESOURCE_BYTES))
                     && room.admit(counter_size.of_one(bytes))
             };
@@ -117,7 +139,7 @@ impl Totals {
         }
         let resource = resources.entry(key).or_insert_with(|| Resource {
             attributes: if has_room {
-                owned(item.resource)
+                owned(&spans.resource)
             } else {
                 overflow()
             },
@@ -127,82 +149,16 @@ impl Totals {
             seen: now.instant,
         });
         resource.seen = now.instant;
-        let span = Span {
-            item,
-            service,
+        let mut counting = Counting {
             settings,
+            instance: instance.as_deref(),
+            series,
+            long_bytes,
+            room,
+            now,
+            key: Key::new(),
         };
-        let (start_ns, end_ns) = item.span_times();
-        let duration = settings
-            .unit
-            .of_nanoseconds(end_ns.saturating_sub(start_ns));
-        let stands_for = spans_behind(item.trace_state());
-        let has_id = item.trace_id().iter().any(|byte| *byte != 0);
-        let example = (settings.exemplars_max > 0 && has_id).then(|| Example {
-            trace_id: item.trace_id().to_vec(),
-            span_id: item.span_id().to_vec(),
-            value: duration,
-        });
-        let mut count =
-            |table: &mut Table, more: &Dimensions, around: &Attributes<'_>, has_duration: bool| {
-                let before = table.len();
-                let limit = if settings.series_max == 0 {
-                    usize::MAX
-                } else {
-                    settings.series_max
-                };
-                let key = span.key(more, around);
-                let size = if has_duration {
-                    histogram_size
-                } else {
-                    counter_size
-                };
-                let has_room = table.has(&key)
-                    || before < limit
-                        && *series < SERIES_MAX
-                        && admit(long_bytes, excess(&key))
-                        && room.admit(size.of_one(key.len()));
-                let (found, fits) = table.series(&key, has_room, now, instance.as_deref(), || {
-                    span.attributes(more, around)
-                });
-                found.show(example.as_ref().filter(|_| fits), settings.exemplars_max);
-                if has_duration {
-                    let histogram = found
-                        .histogram
-                        .take()
-                        .or_else(|| Histogram::new(&settings.buckets));
-                    found.histogram = histogram.map(|mut histogram| {
-                        histogram.observe(duration, stands_for, &settings.buckets);
-                        histogram
-                    });
-                } else {
-                    found.count = found.count.saturating_add(stands_for);
-                }
-                *series += table.len() - before;
-            };
-        count(
-            &mut resource.calls,
-            &settings.calls_dimensions,
-            item.resource,
-            false,
-        );
-        if settings.buckets != Buckets::None {
-            count(
-                &mut resource.durations,
-                &settings.duration_dimensions,
-                item.resource,
-                true,
-            );
-        }
-        if let Some(dimensions) = &settings.event_dimensions {
-            for (_, mut attributes) in item.span_events() {
-                // An event has the attributes of the resource, too.
-                for (name, value) in item.resource.iter() {
-                    attributes.set_if_missing(name, || value.clone().into_owned());
-                }
-                count(&mut resource.events, dimensions, &attributes, false);
-            }
-        }
+        spans.for_each(&mut |item| counting.add_span(resource, &Span::of(item, service, settings)));
     }
 
     /// Returns a message with all totals, or `None` if there are none.
@@ -342,6 +298,78 @@ impl Totals {
     }
 }
 
+impl Counting<'_> {
+    fn add_span(&mut self, resource: &mut Resource, span: &Span<'_, '_, '_>) {
+        let (settings, item) = (self.settings, span.item);
+        let dimensions = &settings.calls_dimensions;
+        self.count(
+            &mut resource.calls,
+            span,
+            dimensions,
+            item.resource,
+            Measure::Count,
+        );
+        if settings.buckets != Buckets::None {
+            let dimensions = &settings.duration_dimensions;
+            self.count(
+                &mut resource.durations,
+                span,
+                dimensions,
+                item.resource,
+                Measure::Duration,
+            );
+        }
+        if let Some(dimensions) = &settings.event_dimensions {
+            for (_, mut attributes) in item.span_events() {
+                // An event has the attributes of the resource, too.
+                for (name, value) in item.resource.iter() {
+                    attributes.set_if_missing(name, || value.clone().into_owned());
+                }
+                self.count(
+                    &mut resource.events,
+                    span,
+                    dimensions,
+                    &attributes,
+                    Measure::Count,
+                );
+            }
+        }
+    }
+
+    /// Adds a span to its series in a table.
+    fn count(
+        &mut self,
+        table: &mut Table,
+        span: &Span<'_, '_, '_>,
+        more: &Dimensions,
+        around: &Attributes<'_>,
+        measure: Measure,
+    ) {
+        let (settings, before) = (self.settings, table.len());
+        span.write_key(&mut self.key, more, around);
+        let has_room = || {
+            let size = match measure {
+                Measure::Count => sizes(settings).0,
+                Measure::Duration => sizes(settings).1,
+            };
+            (settings.series_max == 0 || before < settings.series_max)
+                && *self.series < SERIES_MAX
+                && admit(self.long_bytes, excess(&self.key))
+                && self.room.admit(size.of_one(self.key.len()))
+        };
+        let attributes = || span.attributes(more, around);
+        let (found, fits) = table.series(&self.key, has_room, self.now, self.instance, attributes);
+        if fits && found.examples.len() < settings.exemplars_max {
+            found.examples.extend(span.example());
+        }
+        match measure {
+            Measure::Count => found.count = found.count.saturating_add(span.stands_for),
+            Measure::Duration => found.observe(span.duration, span.stands_for, &settings.buckets),
+        }
+        *self.series += table.len() - before;
+    }
+}
+
 /// Returns the sizes of the series of a counter, and of those of the histogram.
 fn sizes(settings: &Settings) -> (SeriesSize, SeriesSize) {
     (
@@ -405,26 +433,50 @@ fn spans_behind(trace_state: &str) -> u64 {
     exact as u64 + u64::from(chance < exact.fract())
 }
 
-impl Span<'_, '_, '_> {
-    /// Returns the attributes that the metrics always have.
-    fn fixed(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        let code = usize::try_from(self.item.span_status().0).unwrap_or_default();
-        let all = [
-            (SERVICE_NAME, self.service),
-            (SPAN_NAME, self.item.name()),
-            (SPAN_KIND, span_kind_name(self.item.span_kind())),
-            (
-                STATUS_CODE,
-                STATUS_CODES.get(code).copied().unwrap_or_default(),
-            ),
-        ];
+impl<'s, 'i, 'b> Span<'s, 'i, 'b> {
+    fn of(item: &'s OtlpItem<'i, 'b>, service: &'s str, settings: &'s Settings) -> Self {
+        let code = usize::try_from(item.span_status().0).unwrap_or_default();
+        let (start_ns, end_ns) = item.span_times();
+        Span {
+            item,
+            fixed: [
+                (SERVICE_NAME, service),
+                (SPAN_NAME, item.name()),
+                (SPAN_KIND, span_kind_name(item.span_kind())),
+                (
+                    STATUS_CODE,
+                    STATUS_CODES.get(code).copied().unwrap_or_default(),
+                ),
+            ],
+            settings,
+            duration: settings
+                .unit
+                .of_nanoseconds(end_ns.saturating_sub(start_ns)),
+            stands_for: spans_behind(item.trace_state()),
+        }
+    }
+
+    /// Returns the attributes that the metrics always have, unless they are excluded.
+    fn fixed(&self) -> impl Iterator<Item = &(&'static str, &'s str)> {
         let excluded = &self.settings.excluded;
-        all.into_iter()
+        self.fixed
+            .iter()
             .filter(|(name, _)| !excluded.iter().any(|excluded| excluded == name))
     }
 
-    fn key(&self, more: &Dimensions, around: &Attributes<'_>) -> Key {
-        let mut key = Vec::with_capacity(128);
+    /// Returns the span as an exemplar, if it has the ID of a trace.
+    fn example(&self) -> Option<Example> {
+        let trace_id = self.item.trace_id();
+        trace_id.iter().any(|byte| *byte != 0).then(|| Example {
+            trace_id: trace_id.to_vec(),
+            span_id: self.item.span_id().to_vec(),
+            value: self.duration,
+        })
+    }
+
+    /// Replaces `key` by that of the span's series.
+    fn write_key(&self, key: &mut Key, more: &Dimensions, around: &Attributes<'_>) {
+        key.clear();
         let mut push = |text: &str| {
             key.extend_from_slice(text.as_bytes());
             key.push(0);
@@ -436,13 +488,12 @@ impl Span<'_, '_, '_> {
                 push(&value.to_text());
             });
         }
-        key
     }
 
     fn attributes(&self, more: &Dimensions, around: &Attributes<'_>) -> Owned {
         let mut all: Owned = self
             .fixed()
-            .map(|(name, value)| (name.to_owned(), AnyValue::text(value)))
+            .map(|&(name, value)| (name.to_owned(), AnyValue::text(value)))
             .collect();
         let scope = self.item.scope_name();
         if !scope.is_empty() && self.settings.scopes.iter().any(|wanted| wanted == scope) {
