@@ -410,9 +410,9 @@ impl Access {
                 ) {
                     return Err(expected("a string", &value));
                 }
-                let mut any = Vec::new();
-                value.write(&mut any);
-                Some(delimited(number, &any))
+                let mut field = Vec::with_capacity(value.usual_bytes() + 4);
+                value.write_field(number, &mut field);
+                Some(field)
             }
             (Kind::Id(length), Value::Id(id)) if id.len() == length => id_field(number, &id),
             (Kind::HexId(length), Value::Text(digits)) => {

@@ -125,18 +125,37 @@ impl<'b> Map<'b> {
 
     /// Returns the value of a key, to change it. A missing key gets an empty value.
     pub(crate) fn at(&mut self, key: &str) -> &mut Value<'b> {
-        self.is_changed = true;
         let at = self.place(key).unwrap_or_else(|| {
             self.push(key.to_owned(), Value::Nil);
             self.entries.len() - 1
         });
-        self.entries[at].received = None;
-        &mut self.entries[at].value
+        self.change(at)
     }
 
     /// Sets the value of a key.
     pub(crate) fn set(&mut self, key: &str, value: Value<'b>) {
         *self.at(key) = value;
+    }
+
+    /// Sets the entries of another map for which `is_wanted` returns true. It is told whether this map has the key.
+    pub(crate) fn merge(&mut self, other: Map<'b>, is_wanted: impl Fn(bool) -> bool) {
+        self.entries.reserve(other.len());
+        for Entry { key, value, .. } in other.entries {
+            match self.place(&key) {
+                place if !is_wanted(place.is_some()) => {}
+                Some(at) => *self.change(at) = value,
+                None => {
+                    self.push(key, value);
+                    self.is_changed = true;
+                }
+            }
+        }
+    }
+
+    fn change(&mut self, at: usize) -> &mut Value<'b> {
+        self.is_changed = true;
+        self.entries[at].received = None;
+        &mut self.entries[at].value
     }
 
     /// Keeps the entries for which `is_wanted` returns true.
@@ -197,11 +216,15 @@ impl<'b> Map<'b> {
 
 impl<'b> FromIterator<(Cow<'b, str>, Value<'b>)> for Map<'b> {
     fn from_iter<I: IntoIterator<Item = (Cow<'b, str>, Value<'b>)>>(pairs: I) -> Self {
-        let mut map = Map::default();
-        pairs
-            .into_iter()
-            .for_each(|(key, value)| map.push(key, value));
-        map
+        let entry = |(key, value)| Entry {
+            key,
+            value,
+            received: None,
+        };
+        Map {
+            entries: pairs.into_iter().map(entry).collect(),
+            ..Map::default()
+        }
     }
 }
 

@@ -6,13 +6,16 @@
 use std::borrow::Cow;
 
 use alloy_formats::proto::otlp::key_value;
-use alloy_formats::protobuf::tag;
+use alloy_formats::protobuf::{put_message, tag};
 use alloy_formats::put_varint;
 use alloy_formats::wire::{Field, Fields, WholeField, pair};
 
 use crate::fields::fixed64_field;
 use crate::map::{Map, key_of, value_of};
 use crate::value::Value;
+
+/// The number of fields for which an opened message has room at first. Most spans and log records have fewer.
+const USUAL_FIELDS: usize = 12;
 
 /// A function that reads the value of a field.
 pub(crate) type Read = for<'x> fn(Field<'x>) -> Value<'x>;
@@ -78,28 +81,30 @@ impl<'b> Part<'b> {
 
     /// True if this is a `KeyValue` message with this key.
     fn has_key(&self, key: &str) -> bool {
+        let is_its = |field: &WholeField<'_>| {
+            field
+                .content()
+                .is_some_and(|entry| pair(entry).0 == key.as_bytes())
+        };
         match self {
-            Part::Received(field) => field.content().is_some_and(|pair| key_of(pair) == key),
-            part => {
-                let encoded = part.encoded();
-                let field = Fields::whole(&encoded).next().flatten();
-                field
-                    .and_then(|field| field.content())
-                    .is_some_and(|pair| key_of(pair) == key)
-            }
+            Part::Received(field) => is_its(field),
+            part => Fields::whole(&part.encoded())
+                .flatten()
+                .any(|field| is_its(&field)),
+        }
+    }
+
+    fn write(&self, out: &mut Vec<u8>) {
+        match self {
+            Part::Received(field) => out.extend_from_slice(field.whole),
+            Part::New(_, whole) => out.extend_from_slice(whole),
+            Part::Inner(number, message) => _ = message.write(*number, out),
+            Part::Taken(..) => {}
         }
     }
 }
 
 impl<'b> Message<'b> {
-    /// Returns the outermost message, which is in no field.
-    pub(crate) fn outermost(received: &'b [u8]) -> Self {
-        Message {
-            received,
-            ..Message::default()
-        }
-    }
-
     /// Returns the message in a field that was received.
     pub(crate) fn of(field: &WholeField<'b>) -> Self {
         let received = field.content().unwrap_or_default();
@@ -111,13 +116,18 @@ impl<'b> Message<'b> {
         }
     }
 
-    /// Returns a message without the fields with this number, for code that only reads the others.
+    /// Returns a message without the fields with this number, for code that handles those itself.
     pub(crate) fn without(received: &'b [u8], number: u64) -> Self {
-        let rest = Fields::whole(received)
-            .flatten()
-            .filter(|field| field.number != number);
+        let (mut parts, mut has_place) = (Vec::new(), false);
+        for field in Fields::whole(received).flatten() {
+            if field.number != number {
+                parts.push(Part::Received(field));
+            } else if !std::mem::replace(&mut has_place, true) {
+                parts.push(Part::Taken(number, 0));
+            }
+        }
         Message {
-            parts: Some(rest.map(Part::Received).collect()),
+            parts: Some(parts),
             ..Message::default()
         }
     }
@@ -473,32 +483,45 @@ impl<'b> Message<'b> {
         let Some(parts) = self.parts.as_ref().filter(|_| self.is_changed()) else {
             return out.extend_from_slice(self.received);
         };
-        for part in parts {
-            match part {
-                Part::Inner(number, message) => message.write(*number, out),
-                part => out.extend_from_slice(&part.encoded()),
-            }
-        }
+        parts.iter().for_each(|part| part.write(out));
     }
 
-    /// Writes the message as a field.
-    fn write(&self, number: u64, out: &mut Vec<u8>) {
-        if !self.is_changed() {
+    /// Writes the message as a field. Returns true if it was changed.
+    pub(crate) fn write(&self, number: u64, out: &mut Vec<u8>) -> bool {
+        let is_changed = self.is_changed();
+        if is_changed {
+            self.write_around(number, &[], out);
+        } else {
             // A message that was created and never changed is not written: its field was missing.
-            return out.extend_from_slice(self.whole);
+            out.extend_from_slice(self.whole);
         }
-        let mut content = Vec::with_capacity(self.received.len() + 64);
-        self.write_content(&mut content);
-        put_delimited(out, number, &content);
+        is_changed
+    }
+
+    /// Writes the message as a field, with `taken` in the place of the fields that [`Message::without`] has left out.
+    pub(crate) fn write_around(&self, number: u64, taken: &[u8], out: &mut Vec<u8>) {
+        let bytes = self.received.len() + taken.len();
+        put_message(out, tag::delimited(number), bytes, |out| {
+            let Some(parts) = &self.parts else {
+                return out.extend_from_slice(self.received);
+            };
+            for part in parts {
+                match part {
+                    Part::Taken(..) => out.extend_from_slice(taken),
+                    part => part.write(out),
+                }
+            }
+        });
     }
 
     fn open(&mut self) -> &mut Vec<Part<'b>> {
         let received = self.received;
         self.parts.get_or_insert_with(|| {
-            Fields::whole(received)
-                .flatten()
-                .map(Part::Received)
-                .collect()
+            let mut parts = Vec::with_capacity(USUAL_FIELDS);
+            for field in Fields::whole(received).flatten() {
+                parts.push(Part::Received(field));
+            }
+            parts
         })
     }
 }
@@ -512,14 +535,18 @@ pub(crate) fn put_delimited(out: &mut Vec<u8>, number: u64, content: &[u8]) {
 
 /// Returns a field with a `KeyValue` message.
 pub(crate) fn pair_field(number: u64, key: &str, value: &Value<'_>) -> Vec<u8> {
-    let mut pair = Vec::with_capacity(key.len() + 16);
-    put_delimited(&mut pair, key_value::KEY, key.as_bytes());
-    let mut encoded = Vec::with_capacity(16);
-    value.write(&mut encoded);
-    put_delimited(&mut pair, key_value::VALUE, &encoded);
-    let mut out = Vec::with_capacity(pair.len() + 4);
-    put_delimited(&mut out, number, &pair);
+    let mut out = Vec::with_capacity(key.len() + value.usual_bytes() + 12);
+    put_pair(&mut out, number, key, value);
     out
+}
+
+/// Writes a field with a `KeyValue` message.
+pub(crate) fn put_pair(out: &mut Vec<u8>, number: u64, key: &str, value: &Value<'_>) {
+    let bytes = key.len() + value.usual_bytes();
+    put_message(out, tag::delimited(number), bytes, |out| {
+        put_delimited(out, key_value::KEY, key.as_bytes());
+        value.write_field(key_value::VALUE, out);
+    });
 }
 
 fn read_pair(field: Field<'_>) -> Value<'_> {

@@ -57,7 +57,7 @@ pub(crate) fn copy_without<'b>(message: &'b [u8], gone: &mut &[&'b [u8]], out: &
 }
 
 /// Returns the inner messages with this number.
-fn messages(message: &[u8], number: u64) -> impl Iterator<Item = WholeField<'_>> {
+pub(crate) fn messages(message: &[u8], number: u64) -> impl Iterator<Item = WholeField<'_>> {
     Fields::whole(message)
         .flatten()
         .filter(move |field| field.number == number)

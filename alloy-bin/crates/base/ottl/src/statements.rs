@@ -8,7 +8,6 @@ use alloy_otlp_core::{check_otlp, count_otlp_items};
 use crate::compile::Compiler;
 use crate::context::{Context, Scene};
 use crate::infer::Hints;
-use crate::message::Message;
 use crate::parser::{parse_condition, parse_statement};
 use crate::problem::{Fault, Problem};
 use crate::program::{Condition, Program};
@@ -337,13 +336,15 @@ pub fn transform(
     groups: &[Statements],
     report: &mut Report<'_>,
 ) -> Result<OtlpBatch, Fault> {
-    let mut request = Message::outermost(&batch.body);
+    let mut changed: Option<Vec<u8>> = None;
     for group in groups {
-        walk(&mut request, group.context, &mut |scene| {
+        let body = changed.as_deref().unwrap_or(&batch.body);
+        let result = walk(body, group.context, &mut |scene| {
             group.execute(scene, report)
         })?;
+        changed = result.or(changed);
     }
-    finish(batch, &request)
+    changed.map_or_else(|| Ok(batch.clone()), |body| finish(batch, body))
 }
 
 /// Leaves out the items for which a condition holds. Resources, scopes and metrics without items go with
@@ -392,13 +393,8 @@ pub fn holds(
     Ok(is_found)
 }
 
-/// Writes the message, if it was changed.
-fn finish(batch: &OtlpBatch, request: &Message<'_>) -> Result<OtlpBatch, Fault> {
-    if !request.is_changed() {
-        return Ok(batch.clone());
-    }
-    let mut body = Vec::with_capacity(batch.body.len() + batch.body.len() / 8);
-    request.write_content(&mut body);
+/// Returns the batch with a changed message.
+fn finish(batch: &OtlpBatch, body: Vec<u8>) -> Result<OtlpBatch, Fault> {
     // Nobody behind this checks the message again, and the items have to be counted.
     let checked = check_otlp(batch.signal, body.into());
     let checked =

@@ -3,12 +3,13 @@
 use std::borrow::Cow;
 
 use alloy_formats::proto::otlp::{any_value, array_value, key_value_list};
-use alloy_formats::protobuf::tag::{fixed64, varint};
+use alloy_formats::protobuf::put_message;
+use alloy_formats::protobuf::tag::{delimited, fixed64, varint};
 use alloy_formats::put_varint;
 use alloy_formats::wire::{Field, Fields};
 
 use crate::map::Map;
-use crate::message::{pair_field, put_delimited};
+use crate::message::{put_delimited, put_pair};
 use crate::time::Time;
 
 /// A value. It borrows from the message or the statement, if it can.
@@ -100,29 +101,23 @@ impl<'b> Value<'b> {
                 out.extend(value.to_le_bytes());
             }
             Value::List(members) => {
-                let mut list = Vec::new();
-                for member in members {
-                    let mut encoded = Vec::new();
-                    member.write(&mut encoded);
-                    put_delimited(&mut list, array_value::VALUES, &encoded);
-                }
-                put_delimited(out, any_value::ARRAY_VALUE, &list);
+                put_message(out, delimited(any_value::ARRAY_VALUE), 0, |out| {
+                    for member in members {
+                        member.write_field(array_value::VALUES, out);
+                    }
+                });
             }
             Value::Map(map) => {
-                let mut object = Vec::new();
-                for entry in map.entries() {
-                    match &entry.received {
-                        Some(field) if field.number == key_value_list::VALUES => {
-                            object.extend_from_slice(field.whole)
+                put_message(out, delimited(any_value::KVLIST_VALUE), 0, |out| {
+                    for entry in map.entries() {
+                        match &entry.received {
+                            Some(field) if field.number == key_value_list::VALUES => {
+                                out.extend_from_slice(field.whole)
+                            }
+                            _ => put_pair(out, key_value_list::VALUES, &entry.key, &entry.value),
                         }
-                        _ => object.extend(pair_field(
-                            key_value_list::VALUES,
-                            &entry.key,
-                            &entry.value,
-                        )),
                     }
-                }
-                put_delimited(out, any_value::KVLIST_VALUE, &object);
+                });
             }
             Value::Bytes(bytes) => put_delimited(out, any_value::BYTES_VALUE, bytes),
             Value::Nil
@@ -130,6 +125,23 @@ impl<'b> Value<'b> {
             | Value::Time(_)
             | Value::Duration(_)
             | Value::Messages(..) => {}
+        }
+    }
+
+    /// Writes a field with an `AnyValue` message.
+    pub(crate) fn write_field(&self, number: u64, out: &mut Vec<u8>) {
+        put_message(out, delimited(number), self.usual_bytes(), |out| {
+            self.write(out)
+        });
+    }
+
+    /// Returns a guess of the size of the written value.
+    pub(crate) fn usual_bytes(&self) -> usize {
+        match self {
+            Value::Text(text) => text.len() + 4,
+            Value::Bytes(bytes) => bytes.len() + 4,
+            Value::List(_) | Value::Map(_) => 120,
+            _ => 12,
         }
     }
 

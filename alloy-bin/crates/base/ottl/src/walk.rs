@@ -1,4 +1,5 @@
-//! Walks over a message and stops at each item of a context, to change it.
+//! Walks over a message and stops at each item of a context, to change it. An item is written as soon as it was
+//! visited, so the next one can use its memory.
 
 use std::collections::VecDeque;
 
@@ -7,7 +8,9 @@ use crate::map::Map;
 use crate::message::Message;
 use crate::metric::data_field;
 use crate::problem::Fault;
+use crate::search::messages;
 use alloy_formats::proto::otlp::{export_request, metric_data, resource_items, scope_items, span};
+use alloy_formats::wire::{Fields, WholeField};
 
 /// The largest number of metrics that functions may create for one scope of one message. Without a
 /// limit, `copy_metric()` without a condition would copy its copies forever.
@@ -16,27 +19,28 @@ const CREATED_MAX: usize = 10_000;
 /// A function that is called for each item.
 pub(crate) type Visit<'v, 'b> = dyn FnMut(&mut Scene<'_, 'b>) -> Result<(), Fault> + 'v;
 
-/// Calls `visit` for each item of the context, which is one of the signal's.
+/// Calls `visit` for each item of the context, which is one of the signal's. Returns the message if it was changed.
 pub(crate) fn walk<'b>(
-    request: &mut Message<'b>,
+    request: &'b [u8],
     context: Context,
     visit: &mut Visit<'_, 'b>,
-) -> Result<(), Fault> {
-    let mut resources = request.take(export_request::RESOURCES);
-    for resource in &mut resources {
-        if context == Context::Resource {
-            let [one, two, three] = &mut <[Message<'_>; 3]>::default();
-            visit(&mut scene([resource, one, two, three], Point::Number))?;
-            continue;
+) -> Result<Option<Vec<u8>>, Fault> {
+    let mut walk = Walk {
+        context,
+        visit,
+        scopes: Vec::new(),
+        items: Vec::new(),
+        created: VecDeque::new(),
+        room: 0,
+    };
+    let (mut out, mut is_changed) = (Vec::with_capacity(request.len() + request.len() / 8), false);
+    for field in Fields::whole(request).flatten() {
+        match field.number {
+            export_request::RESOURCES => is_changed |= walk.resource(field, &mut out)?,
+            _ => out.extend_from_slice(field.whole),
         }
-        let mut scopes = resource.take(resource_items::SCOPES);
-        for scope in &mut scopes {
-            walk_scope(resource, scope, context, visit)?;
-        }
-        resource.put(resource_items::SCOPES, scopes);
     }
-    request.put(export_request::RESOURCES, resources);
-    Ok(())
+    Ok(is_changed.then_some(out))
 }
 
 pub(crate) fn scene<'s, 'b>(places: [&'s mut Message<'b>; 4], point: Point) -> Scene<'s, 'b> {
@@ -49,32 +53,78 @@ pub(crate) fn scene<'s, 'b>(places: [&'s mut Message<'b>; 4], point: Point) -> S
     }
 }
 
-fn walk_scope<'b>(
-    resource: &mut Message<'b>,
-    scope: &mut Message<'b>,
+/// One pass over a message. Each function writes its part of the message, and returns true if that was changed.
+struct Walk<'w, 'v, 'b> {
     context: Context,
-    visit: &mut Visit<'_, 'b>,
-) -> Result<(), Fault> {
-    let (mut one, mut two) = (Message::default(), Message::default());
-    if context == Context::Scope {
-        return visit(&mut scene(
-            [resource, scope, &mut one, &mut two],
-            Point::Number,
-        ));
+    visit: &'w mut Visit<'v, 'b>,
+    /// The written scopes of the current resource, and the written items of the current scope. They wait here, because
+    /// a later item may change the fields before them.
+    scopes: Vec<u8>,
+    items: Vec<u8>,
+    /// The metrics that were created for the current scope, and the number that may still be created.
+    created: VecDeque<Message<'b>>,
+    room: usize,
+}
+
+impl<'b> Walk<'_, '_, 'b> {
+    fn resource(&mut self, field: WholeField<'b>, out: &mut Vec<u8>) -> Result<bool, Fault> {
+        let content = field.content().unwrap_or_default();
+        if self.context == Context::Resource {
+            let mut resource = Message::of(&field);
+            let [one, two, three] = &mut <[Message<'_>; 3]>::default();
+            self.visit([&mut resource, one, two, three], Point::Number)?;
+            return Ok(resource.write(field.number, out));
+        }
+        let mut resource = Message::without(content, resource_items::SCOPES);
+        let mut is_changed = false;
+        self.scopes.clear();
+        for scope in messages(content, resource_items::SCOPES) {
+            is_changed |= self.scope(&mut resource, scope)?;
+        }
+        Ok(write(field, &resource, (&self.scopes, is_changed), out))
     }
-    let mut items = VecDeque::from(scope.take(scope_items::ITEMS));
-    let mut done = Vec::with_capacity(items.len());
-    let mut room = CREATED_MAX;
-    while let Some(mut item) = items.pop_front() {
-        match context {
+
+    fn scope(&mut self, resource: &mut Message<'b>, field: WholeField<'b>) -> Result<bool, Fault> {
+        let content = field.content().unwrap_or_default();
+        if self.context == Context::Scope {
+            let mut scope = Message::of(&field);
+            let [one, two] = &mut <[Message<'_>; 2]>::default();
+            self.visit([resource, &mut scope, one, two], Point::Number)?;
+            return Ok(scope.write(field.number, &mut self.scopes));
+        }
+        let mut scope = Message::without(content, scope_items::ITEMS);
+        let mut is_changed = false;
+        self.room = CREATED_MAX;
+        self.items.clear();
+        self.items.reserve(content.len() + content.len() / 8);
+        for item in messages(content, scope_items::ITEMS) {
+            is_changed |= self.item([resource, &mut scope], Message::of(&item))?;
+        }
+        // Created metrics come last, and are visited, too.
+        while let Some(metric) = self.created.pop_front() {
+            self.item([resource, &mut scope], metric)?;
+            is_changed = true;
+        }
+        Ok(write(
+            field,
+            &scope,
+            (&self.items, is_changed),
+            &mut self.scopes,
+        ))
+    }
+
+    fn item(
+        &mut self,
+        around: [&mut Message<'b>; 2],
+        mut item: Message<'b>,
+    ) -> Result<bool, Fault> {
+        let [resource, scope] = around;
+        match self.context {
             Context::SpanEvent if !item.has(span::EVENTS) => {}
             Context::SpanEvent => {
                 let mut events = item.take(span::EVENTS);
                 for event in &mut events {
-                    visit(&mut scene(
-                        [resource, scope, &mut item, event],
-                        Point::Number,
-                    ))?;
+                    self.visit([resource, scope, &mut item, event], Point::Number)?;
                 }
                 item.put(span::EVENTS, events);
             }
@@ -83,26 +133,41 @@ fn walk_scope<'b>(
                     let point = Point::in_field(data).expect("a field with data");
                     let mut points = item.inner(data).take(metric_data::DATA_POINTS);
                     for message in &mut points {
-                        let mut scene = scene([resource, scope, &mut item, message], point);
-                        scene.room = room;
-                        visit(&mut scene)?;
-                        room = scene.room;
-                        items.extend(scene.created);
+                        self.visit([resource, scope, &mut item, message], point)?;
                     }
                     item.inner(data).put(metric_data::DATA_POINTS, points);
                 }
             }
-            _ => {
-                let mut scene = scene([resource, scope, &mut item, &mut one], Point::Number);
-                scene.room = room;
-                visit(&mut scene)?;
-                room = scene.room;
-                // Created metrics come last, and are visited, too.
-                items.extend(scene.created);
-            }
+            _ => self.visit(
+                [resource, scope, &mut item, &mut Message::default()],
+                Point::Number,
+            )?,
         }
-        done.push(item);
+        Ok(item.write(scope_items::ITEMS, &mut self.items))
     }
-    scope.put(scope_items::ITEMS, done);
-    Ok(())
+
+    fn visit(&mut self, places: [&mut Message<'b>; 4], point: Point) -> Result<(), Fault> {
+        let mut scene = scene(places, point);
+        scene.room = self.room;
+        (self.visit)(&mut scene)?;
+        self.room = scene.room;
+        self.created.extend(scene.created.drain(..));
+        Ok(())
+    }
+}
+
+/// Writes a resource or a scope around its written content. Without a change, it keeps the bytes that were received.
+fn write(
+    received: WholeField<'_>,
+    message: &Message<'_>,
+    (content, has_changes): (&[u8], bool),
+    out: &mut Vec<u8>,
+) -> bool {
+    let is_changed = has_changes || message.is_changed();
+    if is_changed {
+        message.write_around(received.number, content, out);
+    } else {
+        out.extend_from_slice(received.whole);
+    }
+    is_changed
 }

@@ -261,12 +261,9 @@ fn merge_maps<'b>(call: &'b Call, scene: &mut Scene<'_, 'b>) -> Result<'b> {
     let source = call.map(1, scene)?;
     let strategy = call.constant_text(2).unwrap_or_default();
     call.edit_map(scene, |map, _| {
-        for (key, value) in source.iter() {
-            let is_there = map.get(key).is_some();
-            if (is_there && strategy != "insert") || (!is_there && strategy != "update") {
-                map.set(key, value.clone());
-            }
-        }
+        map.merge(source, |is_there| {
+            strategy != if is_there { "insert" } else { "update" }
+        });
         Ok(())
     })
 }

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use alloy_otlp_core::JsonValue;
 use regex::Regex;
 
 use crate::access::expected;
@@ -25,8 +26,8 @@ pub(super) const ALL: &[Function] = &[
     function("ParseJSON", &[TARGET], |call, scene| {
         let text = call.text(0, scene)?;
         check_values(&text, |text| alloy_formats::json_elements(text.as_bytes()))?;
-        let json = alloy_formats::lenient_json(&text)
-            .map_err(|error| format!("the text is no JSON: {error}"))?;
+        let json =
+            JsonValue::parse(&text).map_err(|error| format!("the text is no JSON: {error}"))?;
         match from_json(json) {
             value @ (Value::Map(_) | Value::List(_)) => Ok(value),
             _ => Err("the JSON text is neither an object nor an array".into()),
@@ -135,19 +136,17 @@ fn extract_patterns<'b>(call: &'b Call, scene: &mut Scene<'_, 'b>) -> Result<'b>
 }
 
 /// Converts JSON. All numbers are doubles, as in the Collector.
-fn from_json<'b>(json: serde_json::Value) -> Value<'b> {
+fn from_json(json: JsonValue<'_>) -> Value<'_> {
     match json {
-        serde_json::Value::Null => Value::Nil,
-        serde_json::Value::Bool(value) => Value::Bool(value),
-        serde_json::Value::Number(value) => Value::Double(value.as_f64().unwrap_or_default()),
-        serde_json::Value::String(text) => Value::text(text),
-        serde_json::Value::Array(members) => {
-            Value::List(members.into_iter().map(from_json).collect())
-        }
-        serde_json::Value::Object(members) => Value::Map(
+        JsonValue::Null => Value::Nil,
+        JsonValue::Bool(value) => Value::Bool(value),
+        JsonValue::Number(value) => Value::Double(value.as_f64().unwrap_or_default()),
+        JsonValue::String(text) => Value::text(text),
+        JsonValue::Array(members) => Value::List(members.into_iter().map(from_json).collect()),
+        JsonValue::Object(members) => Value::Map(
             members
                 .into_iter()
-                .map(|(key, value)| (Cow::Owned(key), from_json(value)))
+                .map(|(key, value)| (key, from_json(value)))
                 .collect(),
         ),
     }

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use alloy_go_compat::regex::{expand, replace_all};
 use regex::Regex;
 
 use crate::call::{Argument, Call, Function, Parameter, Wants, function, may, need};
@@ -123,9 +124,12 @@ impl<'b> Replacement<'b> {
 
     /// Replaces all matches. `$1` and `${name}` are groups. Returns `None` if nothing matches.
     fn in_text(&self, pattern: &Regex, text: &str) -> Option<String> {
-        let replaced = pattern.replace_all(text, |groups: &regex::Captures<'_>| {
-            self.finish(&alloy_go_compat::regex::expand(groups, &self.text))
-        });
+        let replaced = match self.function {
+            None => replace_all(pattern, text, &self.text),
+            Some(_) => pattern.replace_all(text, |groups: &regex::Captures<'_>| {
+                self.finish(&expand(groups, &self.text))
+            }),
+        };
         if let Cow::Owned(replaced) = replaced {
             Some(replaced)
         } else {
