@@ -1,12 +1,13 @@
 //! The command `alloy fmt`: formats configurations in the standard layout.
 
-use std::io::Write as _;
+use std::io::{Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 
+use alloy_config::decode_text;
 use alloy_config::syntax::{Sources, format};
 
 pub(super) const AFTER_HELP: &str = "\
@@ -17,6 +18,7 @@ Examples:
   curl -s http://... | alloy fmt    read standard input
 
 Comments stay where they are, and formatting a formatted file changes nothing.
+The result is UTF-8 without a byte-order mark.
 
 Exit codes:
   0  done; with --test: everything is formatted
@@ -64,29 +66,33 @@ fn one(file: &Path, flags: &Flags) -> anyhow::Result<bool> {
         !(stdin && flags.write),
         "--write needs files; standard input cannot be written to"
     );
-    let text = if stdin {
-        std::io::read_to_string(std::io::stdin())
+    let bytes = if stdin {
+        let mut bytes = Vec::new();
+        std::io::stdin().read_to_end(&mut bytes).map(|_| bytes)
     } else {
-        std::fs::read_to_string(file)
+        std::fs::read(file)
     };
-    let text = text.with_context(|| format!("cannot read {name}"))?;
+    let bytes = bytes.with_context(|| format!("cannot read {name}"))?;
+    let text = decode_text(&bytes)
+        .with_context(|| format!("{name} is neither UTF-8 nor UTF-16 with a byte-order mark"))?;
     let mut sources = Sources::default();
-    let id = sources.add(name.clone(), text.clone());
+    let id = sources.add(name.clone(), text.into_owned());
     let formatted = match format(&sources, id) {
         Ok(formatted) => formatted,
         Err(diagnostics) => bail!("{}", diagnostics.render(&sources)),
     };
+    let is_formatted = formatted.as_bytes() == bytes;
     if flags.test {
-        if formatted != text {
+        if !is_formatted {
             eprintln!("{name} is not formatted");
         }
-        return Ok(formatted == text);
+        return Ok(is_formatted);
     }
     if !flags.write {
         std::io::stdout()
             .write_all(formatted.as_bytes())
             .context("cannot write to standard output")?;
-    } else if formatted != text {
+    } else if !is_formatted {
         std::fs::write(file, formatted).with_context(|| format!("cannot write {name}"))?;
     }
     Ok(true)

@@ -65,6 +65,23 @@ fn told(output: Output) -> (i32, String, String) {
 const VALID: &str = "local.file_match \"a\" {\n\tpath_targets = []\n}\n";
 
 #[test]
+fn fmt_reads_the_encodings_that_run_reads() {
+    let world = World::new(&[]);
+    let files: [(&str, &[u8]); 4] = [
+        ("marked", b"\xef\xbb\xbfa=1"),
+        ("little", b"\xff\xfea\0=\x001\0"),
+        ("big", b"\xfe\xff\0a\0=\x001"),
+        ("latin", b"a=\"\xe4\""),
+    ];
+    for (name, bytes) in files {
+        std::fs::write(world.0.path().join(name), bytes).expect("a writable folder");
+    }
+    world.check("fmt marked little big", 0, &"a = 1\n".repeat(3), "");
+    let refusal = "latin is neither UTF-8 nor UTF-16 with a byte-order mark\n";
+    world.check("fmt latin", 1, "", refusal);
+}
+
+#[test]
 fn fmt_prints_writes_and_tests() {
     let world = World::new(&[
         ("a.alloy", "a=1"),
