@@ -183,6 +183,26 @@ fn without_a_successor_the_keeper_delivers_the_backlog_but_not_to_another_accoun
 }
 
 #[test]
+fn an_agent_whose_store_takes_data_needs_a_keeper_only_if_time_is_short() {
+    for (leave_timeout, is_kept) in [("1h", false), ("9s", true)] {
+        let world = World::new();
+        let _keeper = world.start("keeper", "b", SHOP, &[]);
+        // These lines need over ten requests.
+        world.write_lines(250_000);
+        let pause = Duration::from_millis(800);
+        world.store.answer(Answer::AcceptAfter(pause));
+        let account = format!("{SHOP}; batch_size = \"256KiB\"");
+        let flag = format!("--cluster.leave-timeout={leave_timeout}");
+        let mut old = world.start("old", "a", &account, &[&flag]);
+        until("it delivers", [&old], || world.store.counts().lines > 0);
+        assert!(old.terminate(PATIENCE).expect("it ends").success());
+        let has_left_data = has_said(&old, "another agent keeps the undelivered data for");
+        assert_eq!(has_left_data, is_kept, "{}", old.last_words(20));
+        assert!(!has_said(&old, "undelivered data is lost"));
+    }
+}
+
+#[test]
 fn a_keeper_that_stops_as_the_last_one_sends_what_it_keeps() {
     let world = World::new();
     let mut keeper = world.start("keeper", "b", SHOP, &[]);

@@ -16,21 +16,28 @@ use crate::kept_wals::KeptWals;
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Sends until the logs are empty, another agent can take them, or the deadline has come.
+///
+/// An endpoint that takes data comes before a keeper, because the successor may have to wait for that one. The keeper has
+/// the second half of the time.
 pub(crate) async fn send_until(
     deadline: Instant,
     logs: &Arc<Logs>,
     kept: &KeptWals,
     mut dispatching: Dispatching,
 ) -> Dispatching {
+    let halfway = deadline - deadline.saturating_duration_since(Instant::now()) / 2;
+    let mut is_delivering = true;
     loop {
         let records = logs.state().lag_records;
         let time_left = deadline.saturating_duration_since(Instant::now());
-        if records == 0 || time_left.is_zero() || kept.has_keeper() || can_hand_over(logs) {
+        let is_kept = kept.has_keeper() && (!is_delivering || Instant::now() >= halfway);
+        if records == 0 || time_left.is_zero() || is_kept || can_hand_over(logs) {
             return dispatching;
         }
         let flush = logs.flush(RETRY_INTERVAL.min(time_left));
         dispatching.run_until(Box::pin(flush)).await;
-        if logs.state().lag_records >= records {
+        is_delivering = logs.state().lag_records < records;
+        if !is_delivering {
             dispatching.finish(deadline).await;
             dispatching = Dispatching::start(logs.clone());
         }
