@@ -17,7 +17,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "alloy-bin/
 from lib import FOLDER, OPTIONS, Agent, Program, fail, find, main, run, say, start
 from lib.databases import Postgres, Redis, write_file
 
-SCRAPES = 40
+SCRAPES = 12
 SLEEPERS = """
 import os, sys, threading, time
 for number in range(int(sys.argv[1])):
