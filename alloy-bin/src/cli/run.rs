@@ -9,7 +9,7 @@ use anyhow::Context as _;
 use clap::Args;
 
 use crate::handover_address::HandoverAddress;
-use alloy_delivery::{MaxSize, keep_tenth_free, limit_logs_on_volume};
+use alloy_delivery::{MaxSize, keep_tenth_free, limit_logs};
 use alloy_go_compat::duration::parse_duration;
 use alloy_go_compat::size::ByteSize;
 use alloy_ownership::ClusterFlags;
@@ -211,9 +211,8 @@ impl RunFlags {
             keep_tenth_free(&self.storage);
         }
         let volume_bytes = self.volume_bytes.unwrap_or(u64::MAX);
-        self.max_size.map_or(Ok(()), |size| {
-            limit_logs_on_volume(size, &self.storage, volume_bytes)
-        })
+        self.max_size
+            .map_or(Ok(()), |size| limit_logs(size, &self.storage, volume_bytes))
     }
 
     /// Returns the number of members with which a new cluster begins.

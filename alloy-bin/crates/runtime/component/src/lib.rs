@@ -79,7 +79,7 @@ pub use stage_counts::StageCounts;
 pub use tap::{Outlet, set_otlp_printer};
 pub use target::Target;
 pub use target_list::TargetList;
-pub use targets::{MadeOf, SharedTarget, target_values};
+pub use targets::{MadeOf, SharedTarget};
 pub use values::{ExportType, export, has_receiver, watch};
 pub use watcher::{Counted, ITEMS_MAX, Item, TEXT_MAX, Watched, Watcher};
 pub use writer_name::WriterName;

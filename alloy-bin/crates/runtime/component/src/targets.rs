@@ -1,7 +1,6 @@
 //! Targets as values of the configuration, which discovery exports and other components use. There
 //! can be tens of thousands of targets, and a change affects only a few of them.
 
-use std::cmp::Ordering;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -167,96 +166,9 @@ impl<T: Clone> MadeOf<T> {
     }
 }
 
-/// Returns the values of these targets. Targets that were there before keep the same values, so
-/// that other components need not compare their content. Both inputs are sorted.
-pub fn target_values<'a>(
-    targets: impl IntoIterator<Item = &'a Target>,
-    before: &[Value],
-) -> Vec<Value> {
-    let mut before = before.iter().peekable();
-    let mut last: Option<Arc<Object>> = None;
-    let value = |target: &Target| {
-        while before.next_if(|old| order(old, target).is_lt()).is_some() {}
-        let old = before.next_if(|old| order(old, target).is_eq());
-        let fields = match old {
-            Some(Value::Object(fields)) => fields.clone(),
-            // Neighbours often have the same job, namespace and so on.
-            _ => Arc::new(fields_like(target, last.as_deref())),
-        };
-        last = Some(fields.clone());
-        Value::Object(fields)
-    };
-    targets.into_iter().map(value).collect()
-}
-
-/// Compares the value of one target with another target.
-fn order(value: &Value, target: &Target) -> Ordering {
-    let Value::Object(fields) = value else {
-        return Ordering::Less;
-    };
-    let pairs = fields.iter().map(|(name, value)| match value {
-        Value::String(value) => (name, &**value),
-        _ => (name, ""),
-    });
-    pairs.cmp(
-        target
-            .0
-            .iter()
-            .map(|(name, value)| (name.as_str(), value.as_str())),
-    )
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_target_that_stays_is_the_same_value() {
-        let target = |address: &str, more: &[&str]| {
-            let names = ["__address__", "a", "b"]
-                .into_iter()
-                .zip(std::iter::once(&address).chain(more));
-            Target(
-                names
-                    .map(|(name, value)| (name.to_owned(), (*value).to_owned()))
-                    .collect(),
-            )
-        };
-        let mut before = vec![
-            target("1", &[]),
-            target("2", &["x"]),
-            target("2", &["x", "y"]),
-            target("4", &[]),
-        ];
-        let mut now = vec![
-            target("0", &[]),
-            target("2", &["x"]),
-            target("2", &["z"]),
-            target("4", &[]),
-            target("5", &[]),
-        ];
-        before.sort_unstable();
-        now.sort_unstable();
-        let before = target_values(&before, &[]);
-        let values = target_values(&now, &before);
-        assert_eq!(values, now.iter().map(Value::from).collect::<Vec<_>>());
-        let is_shared = |value: &&Value| {
-            let Value::Object(value) = value else {
-                panic!("targets are objects")
-            };
-            before
-                .iter()
-                .any(|old| matches!(old, Value::Object(old) if Arc::ptr_eq(old, value)))
-        };
-        let kept: Vec<&Value> = values.iter().filter(is_shared).collect();
-        assert_eq!(
-            kept,
-            [
-                &Value::from(&target("2", &["x"])),
-                &Value::from(&target("4", &[]))
-            ]
-        );
-    }
 
     #[test]
     fn neighbours_share_the_text_of_equal_labels() {
@@ -267,9 +179,13 @@ mod tests {
                     .into(),
             )
         };
-        let values = target_values(&[target("1", "a"), target("2", "a"), target("3", "b")], &[]);
+        let first = fields(&target("1", "a"));
+        let like_first = |target| fields_like(&target, Some(&first));
+        let others = [target("2", "a"), target("3", "b")].map(like_first);
+        let values = Vec::from_iter([first].into_iter().chain(others).map(Arc::new));
         let text = |index: usize| {
-            let shared = SharedTarget::from_value(&values[index]).expect("a target");
+            let value = Value::Object(values[index].clone());
+            let shared = SharedTarget::from_value(&value).expect("a target");
             shared.text("job").expect("a text")
         };
         assert!(Arc::ptr_eq(&text(0), &text(1)));

@@ -59,7 +59,7 @@ pub use settings::options::{
 };
 pub use settings::policy::{Policy, Protocol, RetryLimit};
 pub use sink::{Sink, SinkArguments, SinkComponent};
-pub use wal::budget::{MaxSize, keep_tenth_free, limit_bytes, limit_logs, limit_logs_on_volume};
+pub use wal::budget::{MaxSize, keep_tenth_free, limit_bytes, limit_logs};
 pub use wal::journal::{Journal, Staged, StoredRecord};
 pub use wal::open_logs::logs_have_room;
 pub use wal::record::{Piece, Series};

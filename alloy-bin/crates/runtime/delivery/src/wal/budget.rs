@@ -59,16 +59,8 @@ impl FromStr for MaxSize {
 }
 
 /// Sets the disk space that logs opened from now on share.
-pub fn limit_logs(size: MaxSize, storage: &Path) -> anyhow::Result<()> {
-    limit_logs_on_volume(size, storage, u64::MAX)
-}
-
-/// Does the same as [`limit_logs`]. A percentage refers to the file system or to `volume_bytes`, whichever is smaller.
-pub fn limit_logs_on_volume(
-    size: MaxSize,
-    storage: &Path,
-    volume_bytes: u64,
-) -> anyhow::Result<()> {
+/// A percentage refers to the file system or to `volume_bytes`, whichever is smaller.
+pub fn limit_logs(size: MaxSize, storage: &Path, volume_bytes: u64) -> anyhow::Result<()> {
     let bytes = match size {
         MaxSize::Bytes(bytes) => bytes,
         MaxSize::Percent(percent) => {

@@ -465,15 +465,6 @@ impl Keeper {
         self.core.changed.notify_waiters();
     }
 
-    /// Returns the version of the key's newest state, to be saved with it for [`Shard::restore`].
-    pub fn version(&self, key: u64) -> Option<Version> {
-        self.core
-            .lock()
-            .handover
-            .state(key)
-            .map(|(version, _)| version)
-    }
-
     /// Returns the first member other than this one among the key's successor and owner. It gets the copies of the state
     /// while the key runs here.
     pub fn replica_holder(&self, key: u64) -> Option<String> {
