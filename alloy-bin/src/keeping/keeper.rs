@@ -125,7 +125,9 @@ impl Keeper {
                 bytes: contents.bytes(),
             };
             for peer in self.keeping.peers.keepers(request.name).await {
-                if let Ok((Answer::Yes, _)) = wire::ask(peer, request).await {
+                if let Ok((Answer::Yes, _)) =
+                    wire::ask(self.keeping.listen.ip(), peer, request).await
+                {
                     return self.wals.found_keeper();
                 }
             }
@@ -159,7 +161,9 @@ impl Keeper {
             "none at --cluster.handover-address runs and has room for {bytes} bytes"
         );
         for peer in self.keeping.peers.keepers(name).await {
-            let Ok((Answer::Yes, stream)) = wire::ask(peer, request).await else {
+            let Ok((Answer::Yes, stream)) =
+                wire::ask(self.keeping.listen.ip(), peer, request).await
+            else {
                 continue;
             };
             let write = write.clone();

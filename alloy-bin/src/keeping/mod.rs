@@ -103,11 +103,11 @@ impl Keeping {
             name: self.name,
             bytes: 0,
         };
-        let mut asking = JoinSet::new();
+        let (own, mut asking) = (self.listen.ip(), JoinSet::new());
         for peer in self.peers.possible_keepers(self.name).await {
-            asking.spawn(inherit(
-                async move { (peer, wire::ask(peer, request).await) },
-            ));
+            asking.spawn(inherit(async move {
+                (peer, wire::ask(own, peer, request).await)
+            }));
         }
         let mut waiting_keeper = None;
         while let Some(asked) = asking.join_next().await {

@@ -8,7 +8,7 @@
 //! TLS keeps listeners out. It proves no identity: each side knows the other by its address.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConnection, ServerConfig, ServerConnection, StreamOwned};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 
 use alloy_http::{ClientParts, Credentials, HttpClientOptions, TlsOptions};
@@ -60,9 +60,21 @@ pub(super) enum Answer {
 pub(super) trait Stream: io::Read + io::Write {}
 impl<T: io::Read + io::Write> Stream for T {}
 
-/// Sends a request. Returns the answer and the connection.
-pub(super) async fn ask(peer: SocketAddr, request: Request) -> anyhow::Result<(Answer, TcpStream)> {
-    let mut stream = timeout(ANSWER_TIMEOUT, TcpStream::connect(peer)).await??;
+/// Sends a request from the address at which this agent listens, because the peer knows it by that one. Returns the answer and
+/// the connection.
+pub(super) async fn ask(
+    own: IpAddr,
+    peer: SocketAddr,
+    request: Request,
+) -> anyhow::Result<(Answer, TcpStream)> {
+    let socket = match peer {
+        SocketAddr::V4(_) => TcpSocket::new_v4()?,
+        SocketAddr::V6(_) => TcpSocket::new_v6()?,
+    };
+    if own.is_ipv4() == peer.is_ipv4() {
+        socket.bind((own, 0).into())?;
+    }
+    let mut stream = timeout(ANSWER_TIMEOUT, socket.connect(peer)).await??;
     let mut bytes = MAGIC.to_le_bytes().to_vec();
     bytes.push(request.kind as u8);
     bytes.extend(request.name.to_le_bytes());

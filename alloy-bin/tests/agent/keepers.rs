@@ -66,7 +66,7 @@ impl World {
         let listen = if name == "keeper" {
             self.keeper
         } else {
-            addresses[1]
+            SocketAddr::new(self.keeper.ip(), addresses[1].port())
         };
         let mut start = Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags);
         start.arguments.extend([
@@ -200,6 +200,17 @@ fn an_agent_whose_store_takes_data_needs_a_keeper_only_if_time_is_short() {
         assert_eq!(has_left_data, is_kept, "{}", old.last_words(20));
         assert!(!has_said(&old, "undelivered data is lost"));
     }
+}
+
+#[test]
+fn an_agent_asks_from_the_address_at_which_it_listens() {
+    let mut world = World::new();
+    // The kernel would choose 127.0.0.1, which is not listed.
+    world.keeper.set_ip([127, 0, 0, 3].into());
+    let _keeper = world.start("keeper", "b", SHOP, &[]);
+    world.collect_and_stop(&[]);
+    let new = world.start("new", "a", SHOP, &[]);
+    assert!(has_said(&new, "took back"), "{}", new.last_words(20));
 }
 
 #[test]
