@@ -17,20 +17,21 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Sends until the logs are empty, another agent can take them, or the deadline has come.
 ///
-/// An endpoint that takes data comes before a keeper, because the successor may have to wait for that one. The keeper has
-/// the second half of the time.
+/// An endpoint that takes data comes before a keeper, because the successor may have to wait for that one. The endpoint has
+/// the first quarter of the time, so that its last requests and the parcel fit into the rest.
 pub(crate) async fn send_until(
     deadline: Instant,
     logs: &Arc<Logs>,
     kept: &KeptWals,
     mut dispatching: Dispatching,
 ) -> Dispatching {
-    let halfway = deadline - deadline.saturating_duration_since(Instant::now()) / 2;
+    let begun = Instant::now();
+    let keepers_turn = begun + deadline.saturating_duration_since(begun) / 4;
     let mut is_delivering = true;
     loop {
         let records = logs.state().lag_records;
         let time_left = deadline.saturating_duration_since(Instant::now());
-        let is_kept = kept.has_keeper() && (!is_delivering || Instant::now() >= halfway);
+        let is_kept = kept.has_keeper() && (!is_delivering || Instant::now() >= keepers_turn);
         if records == 0 || time_left.is_zero() || is_kept || can_hand_over(logs) {
             return dispatching;
         }
