@@ -28,6 +28,7 @@ from lib import (
     main,
     members_agree,
     otlp,
+    run,
     say,
     start,
     wait_until,
@@ -36,6 +37,8 @@ from lib.received import Received
 from lib.servers import Quiet, serve
 
 PAGES_PORT, HANDOVER_PORT = 8080, 7000
+# The name stands for the chart's headless Service. It has the addresses of all pods of two rollouts.
+SERVICE, POD_ADDRESSES = "pods.test", [f"127.0.1.{number}" for number in range(1, 7)]
 # The number of summed targets, and of pushed series of each kind. Each member owns some of them.
 WIDTH = 6
 PAUSE_S, REST_S, OUTAGE_S, CATCH_UP_S = 0.5, 10, 30, 120
@@ -212,7 +215,7 @@ class Pods(Deployment):
         self.numbers = itertools.count(2)
 
     def restart(self):
-        # The first pod goes last, because the others find each other at its address. The next rollout begins there.
+        # Kubernetes stops the youngest of the old pods first.
         for old in reversed(self.agents):
             new = pod(next(self.numbers))
             self.configure(new)
@@ -229,8 +232,8 @@ def pod(number):
         f"pod-{number}",
         "",
         "--storage.ephemeral",
-        f"--cluster.handover-address=127.0.0.1:{HANDOVER_PORT}",
-        f"--cluster.listen-addr=127.0.0.1:{HANDOVER_PORT + number % 4}",
+        f"--cluster.handover-address={SERVICE}:{HANDOVER_PORT}",
+        f"--cluster.listen-addr={POD_ADDRESSES[number]}:{HANDOVER_PORT}",
         f"--cluster.node-name=pod-{number}",
     )
 
@@ -390,6 +393,9 @@ def outage(received, event=None):
 
 
 def test():
+    hosts = FOLDER / "hosts"
+    hosts.write_text("".join(f"{address} {SERVICE}\n" for address in POD_ADDRESSES))
+    run("mount", "--bind", hosts, "/etc/hosts")
     deployments = [
         Deployment("one agent", [Agent("single", "")]),
         # They have the same host name, too.
