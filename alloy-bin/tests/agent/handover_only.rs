@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use alloy_bin::testing::process::{Flags, Process, Start, free_addresses};
 use alloy_bin::testing::wait::until;
-use alloy_bin::testing::{Receiver, Targets};
+use alloy_bin::testing::{Answer, Receiver, Targets};
 
 /// The time after which a test has hung.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -223,4 +223,68 @@ fn a_successor_delivers_the_backlog_with_the_totals_of_its_predecessor() {
         "{}",
         read()
     );
+}
+
+/// The series move to a second pod and back, so the first pod's log has both their oldest and their newest samples.
+#[test]
+fn backlogs_that_are_handed_over_twice_are_delivered_in_order() {
+    const SERIES: u64 = 16;
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let store = runtime.block_on(Receiver::start()).expect("a free port");
+    store.answer(Answer::Refuse(503));
+    let (folder, addresses) = (
+        tempfile::tempdir().expect("a temporary folder"),
+        free_addresses(9).expect("free ports"),
+    );
+    let pod = |number: usize| {
+        let own = &addresses[3 * number..];
+        let text = format!(
+            "otelcol.receiver.otlp \"a\" {{; http {{; endpoint = \"{}\"; }}; output {{; metrics = [otelcol.exporter.prometheus.a.input]; }}; }}; \
+             otelcol.exporter.prometheus \"a\" {{; forward_to = [prometheus.remote_write.a.receiver]; }}; \
+             prometheus.remote_write \"a\" {{; endpoint {{; url = {:?}; }}; }}; ",
+            own[2],
+            store.write_url()
+        );
+        let name = format!("pod-{number}");
+        start(folder.path(), &name, &text, own, addresses[1])
+    };
+    let mut rounds = 0;
+    let mut push = || {
+        rounds += 1;
+        let point = format!(r#"{{"timeUnixNano":"17000000{rounds:02}000000000","asInt":1}}"#);
+        let metric = format!(r#"{{"name":"m","gauge":{{"dataPoints":[{point}]}}}}"#);
+        let resources = (0..SERIES).map(|number| {
+            let name = format!(r#"{{"key":"service.name","value":{{"stringValue":"{number}"}}}}"#);
+            format!(
+                r#"{{"resource":{{"attributes":[{name}]}},"scopeMetrics":[{{"metrics":[{metric}]}}]}}"#
+            )
+        });
+        let resources = Vec::from_iter(resources).join(",");
+        let body = format!(r#"{{"resourceMetrics":[{resources}]}}"#);
+        post(addresses[2], "/v1/metrics", &body);
+        // The rounds get different stamps.
+        std::thread::sleep(Duration::from_millis(200));
+    };
+
+    let mut first = pod(0);
+    push();
+    let mut second = pod(1);
+    wait_for_two_members(&first);
+    until("the second pod has samples", [&first, &second], || {
+        push();
+        let page = second.get("/metrics").expect("it answers");
+        let mut lines = page.lines();
+        lines.any(|line| line.starts_with("alloy_wal_lag_records{") && !line.ends_with(" 0"))
+    });
+    assert!(second.terminate(PATIENCE).expect("it ends").success());
+    push();
+    let third = pod(2);
+    wait_for_two_members(&first);
+    assert!(first.terminate(PATIENCE).expect("it ends").success());
+
+    store.answer(Answer::Accept);
+    until("all samples arrive", [&third], || {
+        store.counts().samples >= rounds * SERIES
+    });
+    assert_eq!(store.counts().out_of_order_samples, 0);
 }

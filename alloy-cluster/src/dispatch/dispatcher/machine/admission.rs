@@ -7,6 +7,7 @@ use alloy_wal::Position;
 use super::Dispatcher;
 use crate::dispatch::backlogs::marks::Slot;
 use crate::dispatch::dispatcher::gate::{Entry, Order};
+use crate::dispatch::dispatcher::sent_log::SentLog;
 use crate::dispatch::dispatcher::types::{Admission, LogName, RecordHead};
 
 impl Dispatcher {
@@ -70,6 +71,17 @@ impl Dispatcher {
         self.logs
             .get(&name)
             .is_some_and(|log| log.gate.is_holding())
+    }
+
+    /// Returns true if another log of this member can send an older record than this one can, of any key.
+    ///
+    /// A caller may let requests wait for that. Held records do not count, because they may wait for these requests.
+    #[doc(hidden)]
+    pub fn has_older_log(&self, name: LogName) -> bool {
+        let own_ms = self.logs.get(&name).and_then(SentLog::oldest_sent_ms);
+        let others = self.logs.iter().filter(|(other, _)| **other != name);
+        let mut stamps = others.filter_map(|(_, log)| log.oldest_sent_ms());
+        stamps.any(|stamp_ms| Some(stamp_ms) < own_ms)
     }
 
     /// Returns the keys of which this member has reported records.
@@ -142,23 +154,22 @@ impl Dispatcher {
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
     use std::sync::Arc;
     use std::time::Instant;
 
     use alloy_wal::{Log, Options, Start, Wal as _};
 
     use super::*;
-    use crate::dispatch::dispatcher::types::{Flow, LogSettings, OpenLog};
+    use crate::dispatch::dispatcher::types::{CopyName, Flow, LogSettings, OpenLog};
     use crate::timeouts::TICK;
 
-    #[test]
-    fn a_running_request_is_reported_without_its_records_that_have_become_late() {
-        let (folder, now) = (tempfile::tempdir().unwrap(), Instant::now());
-        let wal = Arc::new(Log::open(folder.path(), Options::default()).unwrap());
+    /// Returns a log with records of these keys and stamps, and their heads.
+    fn log_of(folder: &Path, records: &[(u64, u64)]) -> (OpenLog, Vec<RecordHead>) {
+        let wal = Arc::new(Log::open(folder, Options::default()).unwrap());
         let consumer = wal.consumer("sender", Start::Oldest).unwrap();
-        let records = [(7, 100), (8, 100), (9, 100), (9, 300)];
         let mut heads = Vec::new();
-        for (position, (key, stamp_ms)) in (0..).zip(records) {
+        for (position, &(key, stamp_ms)) in (0..).zip(records) {
             wal.append_written(&[b"record"], stamp_ms).unwrap();
             heads.push(RecordHead {
                 position,
@@ -168,8 +179,37 @@ mod tests {
                 is_read_again: false,
             });
         }
+        (OpenLog { wal, consumer }, heads)
+    }
+
+    #[test]
+    fn a_log_is_older_only_by_the_records_that_it_can_send() {
+        // By their first records, the adopted log is the older one. With the key 8, it waits for the own log.
+        for (key, admission) in [(7, Admission::Send), (8, Admission::Hold)] {
+            let (folder, now) = (tempfile::tempdir().unwrap(), Instant::now());
+            let (own, own_heads) = log_of(&folder.path().join("own"), &[(9, 300), (8, 100)]);
+            let (adopted, heads) = log_of(&folder.path().join("adopted"), &[(key, 200)]);
+            let copy = CopyName::without_original(1);
+            let (name, logs) = (LogName::Adopted(copy), vec![(copy, adopted)]);
+            let mut dispatcher = Dispatcher::without_cluster(now);
+            dispatcher.open(LogSettings::new(1 << 20), own, logs, Vec::new());
+            dispatcher.announce();
+            dispatcher.handle_indexed(LogName::Own, &own_heads, 2);
+            dispatcher.handle_indexed(name, &heads, 1);
+            dispatcher.advance(now);
+
+            assert_eq!(dispatcher.admit(name, &heads[0], None), admission);
+            let is_sent = admission == Admission::Send;
+            assert_eq!(dispatcher.has_older_log(LogName::Own), is_sent);
+            assert!(!dispatcher.has_older_log(name));
+        }
+    }
+
+    #[test]
+    fn a_running_request_is_reported_without_its_records_that_have_become_late() {
+        let (folder, now) = (tempfile::tempdir().unwrap(), Instant::now());
+        let (log, heads) = log_of(folder.path(), &[(7, 100), (8, 100), (9, 100), (9, 300)]);
         let mut dispatcher = Dispatcher::without_cluster(now);
-        let log = OpenLog { wal, consumer };
         dispatcher.open(LogSettings::new(1 << 20), log, Vec::new(), Vec::new());
         dispatcher.announce();
         dispatcher.handle_indexed(LogName::Own, &heads, 4);

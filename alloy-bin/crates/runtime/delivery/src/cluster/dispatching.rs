@@ -134,11 +134,6 @@ impl Dispatching {
             Action::Resume(name) => {
                 if let Some(log) = logs.find(name) {
                     log.delivery.gate.connect(&link, name);
-                    if log.delivery.options.policy.has_series
-                        && matches!(&link, Link::Cluster(cluster) if cluster.is_handover_only())
-                    {
-                        log.delivery.oldest_first.among(&logs);
-                    }
                     if log.delivery.options.policy.has_samples {
                         log.delivery.pacing.among(&logs);
                     }

@@ -49,6 +49,17 @@ impl Gate {
         }
     }
 
+    /// Lets the oldest log of a pod that only hands over send first. Most scraped series have no owner there, and a
+    /// successor scrapes them before its predecessor stops. Its first request must not overtake the adopted backlog.
+    pub(crate) async fn wait_for_older_logs(&self) {
+        while let Some((link @ Link::Cluster(destination), name)) = self.0.get()
+            && destination.is_handover_only()
+            && link.lock().has_older_log(*name)
+        {
+            tokio::time::sleep(TICK).await;
+        }
+    }
+
     pub(crate) fn is_holding(&self) -> bool {
         self.0
             .get()

@@ -7,7 +7,6 @@
 //! | `dispatching.rs` | the task that gives it its inputs, and starts its actions |
 //! | `gate.rs`, `reading.rs` | the records of a log as the dispatcher sees them |
 //! | `logs.rs` | the logs of one endpoint: its own, adopted ones, and copies |
-//! | `oldest_first.rs` | the order of these logs among members that share no work |
 //! | `laggards.rs`, `pacing.rs` | the backlogs that a backlog of samples must not leave far behind, and the wait for them |
 //! | `record_batch.rs` | the format of records between members |
 //! | `status.rs` | metrics, problems and log lines |
@@ -24,7 +23,6 @@ mod laggards;
 pub(crate) mod leaving;
 pub(crate) mod link;
 pub(crate) mod logs;
-pub(crate) mod oldest_first;
 pub(crate) mod owner_fence;
 pub(crate) mod pacing;
 pub(crate) mod reading;

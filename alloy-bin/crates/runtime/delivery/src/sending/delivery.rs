@@ -22,7 +22,6 @@ use super::search::Search;
 pub(crate) use super::sent::{Closing, Failure, Refused, Sent};
 use crate::cluster::file_order::FileOrder;
 use crate::cluster::gate::Gate;
-use crate::cluster::oldest_first::OldestFirst;
 use crate::cluster::pacing::Pacing;
 use crate::refusals::answer::Obstacle;
 use crate::settings::options::Options;
@@ -52,7 +51,6 @@ pub(crate) struct Delivery {
     pub(crate) client: Arc<Client>,
     pub(crate) options: Arc<Options>,
     pub(crate) gate: Gate,
-    pub(crate) oldest_first: OldestFirst,
     pub(crate) pacing: Pacing,
     /// The records of shared files, if the log can have some.
     pub(crate) files: Option<FileOrder>,
@@ -86,7 +84,6 @@ impl Delivery {
             client,
             options,
             gate: Gate::default(),
-            oldest_first: OldestFirst::default(),
             pacing: Pacing::default(),
             closing: Pause::default(),
         }

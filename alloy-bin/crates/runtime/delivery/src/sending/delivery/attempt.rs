@@ -140,7 +140,9 @@ impl Delivery {
     ) -> Result<Posted, Closing> {
         let piece = &batch[0].piece;
         let turn = async {
-            self.oldest_first.wait(&self.endpoint_log).await;
+            if self.options.policy.has_series {
+                self.gate.wait_for_older_logs().await;
+            }
             // The box keeps the future of a lane small.
             if self.options.policy.has_samples && !lane.is_late {
                 Box::pin(self.pacing.wait(self, batch)).await;
