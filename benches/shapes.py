@@ -4,7 +4,7 @@
     benches/shapes.py --alloy PROGRAM --before PROGRAM --prometheus PROGRAM --vmagent PROGRAM --jobs 3
     benches/shapes.py --alloy PROGRAM --scale 10 globs members
 
-The peers are Prometheus 3.14 in agent mode, and vmagent 1.150 without cgo. The programs of a
+The peers are Prometheus 3.14 in agent mode, and vmagent 1.159 with cgo. The programs of a
 scenario run side by side, with their defaults. Each scenario has its method in its file in shape/.
 `catch-up` takes its outage and up to nine minutes more. By default, the others take two minutes
 each, or less.

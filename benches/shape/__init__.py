@@ -21,6 +21,7 @@ from . import (
     full_logs,
     globs,
     idle,
+    many_pages,
     members,
     mix,
     mix_outage,
@@ -49,7 +50,8 @@ SCENARIOS = {
     "idle": Scenario(idle.measure, 2, ("vmagent",)),
     "full-logs": Scenario(full_logs.measure, 9, ("before",)),
     "slow-logs": Scenario(slow_logs.measure, 6, ("before",)),
-    "mix": Scenario(mix.measure, 5, ("prometheus", "vmagent")),
+    "mix": Scenario(mix.measure, 5, ("vmagent",)),
+    "many-pages": Scenario(many_pages.measure, 11, ("vmagent",)),
     "mix-outage": Scenario(mix_outage.measure, 4, ("prometheus",)),
     "sums": Scenario(sums.measure, 10, ("vmagent",)),
 }

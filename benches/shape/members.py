@@ -18,7 +18,7 @@ from .usage import watch
 
 COMPONENTS, SERIES, INTERVAL_S = 60, 100, 60
 # The goal for each size of a cluster is in single agents.
-GOALS = {3: 2.5, 10: 3}
+GOALS = {3: 1.5, 10: 1.5}
 WARM_S, WINDOW_S = 25, 60
 
 

@@ -1,4 +1,4 @@
-"""This agent, vmagent and Prometheus scrape the targets of a small Kubernetes cluster.
+"""This agent, vmagent and, with `--prometheus`, Prometheus scrape a small Kubernetes cluster.
 
 | jobs | targets x series | interval | pages |
 | --- | --- | --- | --- |
@@ -26,7 +26,7 @@ from .pages import Family, Page, Style
 from .results import Result, Row
 from .scrapers import Scraper, check_delivery
 from .targets import Job, Rule, Targets
-from .usage import watch
+from .usage import Usage, watch
 
 NODES, SERVICES, REPLICAS = 6, 58, 2
 WINDOW_S, CHURN = 60, 0.01
@@ -37,20 +37,33 @@ BOUNDS = ("0.005", "0.01", "0.05", "0.1", "0.5", "1.0", "5.0", "+Inf")
 
 def measure() -> Result:
     targets = Targets(jobs())
-    scrapers = [Scraper(name, targets) for name in ("agent", "vmagent", "prometheus")]
-    programs = [scrapers[0].agent(), scrapers[1].vmagent(), scrapers[2].prometheus()]
+    scrapers = [Scraper(name, targets) for name in ("agent", "vmagent")]
+    programs = [scrapers[0].agent(), scrapers[1].vmagent()]
+    if OPTIONS.prometheus:
+        scrapers.append(Scraper("prometheus", targets))
+        programs.append(scrapers[2].prometheus())
     start(*programs)
     time.sleep(OPTIONS.mix_warm)
-    ours, vmagent, prometheus = watch(programs, WINDOW_S).values()
-    rows = [
-        Row("CPU, ms a second", ours.cpu_ms_per_s, "vmagent", vmagent.cpu_ms_per_s, 0.27),
-        Row("CPU, ms a second", ours.cpu_ms_per_s, "Prometheus", prometheus.cpu_ms_per_s),
-        Row("memory, MiB", ours.memory_mib, "vmagent", vmagent.memory_mib),
-        Row("memory, MiB", ours.memory_mib, "Prometheus", prometheus.memory_mib),
-    ]
+    ours, vmagent, *others = watch(programs, WINDOW_S).values()
+    rows = rows_beside_vmagent(scrapers, ours, vmagent)
+    for prometheus in others:
+        rows += [
+            Row("CPU, ms a second", ours.cpu_ms_per_s, "Prometheus", prometheus.cpu_ms_per_s),
+            Row("memory, MiB", ours.memory_mib, "Prometheus", prometheus.memory_mib),
+        ]
     series = sum(page.kept for page in targets.pages.values())
     work = f"the production mix, {series:,} series"
     return Result(work, rows, check_delivery(scrapers, WINDOW_S))
+
+
+def rows_beside_vmagent(scrapers: list[Scraper], ours: Usage, vmagent: Usage) -> list[Row]:
+    """The first two scrapers are this agent and vmagent."""
+    sent = [scraper.store.bytes_per_series() for scraper in scrapers]
+    return [
+        Row("CPU, ms a second", ours.cpu_ms_per_s, "vmagent", vmagent.cpu_ms_per_s, 0.25),
+        Row("memory, MiB", ours.memory_mib, "vmagent", vmagent.memory_mib, 0.45),
+        Row("bytes sent for a sample", sent[0], "vmagent", sent[1], 1),
+    ]
 
 
 def jobs() -> list[Job]:

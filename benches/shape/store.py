@@ -42,7 +42,7 @@ class Store:
         self.probes = {name: Probe(len(page.bodies)) for page in pages for name in page.probes}
         self.is_away = False
         self.series = self.probe_series = self.gaps = self.out_of_order = 0
-        self.requests = self.requests_max = 0
+        self.requests = self.requests_max = self.body_bytes = 0
         self.lock = threading.Lock()
         store, port = self, next(PORTS)
         self.url = f"http://127.0.0.1:{port}/api/v1/write"
@@ -55,7 +55,7 @@ class Store:
                 is_failing = delay_s > 0 and random.randrange(100) < OPTIONS.errors
                 is_taken = not (store.is_away or is_failing)
                 if is_taken:
-                    store.take(unsnap(body))
+                    store.take(body)
                 time.sleep(max(0, due - time.monotonic()))
                 store.count_request(-1)
                 self.answer(204 if is_taken else 503)
@@ -66,6 +66,10 @@ class Store:
         """Returns the age of each probe's newest sample. Without one, it counts from `since`."""
         now = time.time()
         return [now - (probe.newest_s or since) for probe in self.probes.values()]
+
+    def bytes_per_series(self) -> float:
+        with self.lock:
+            return self.body_bytes / max(1, self.series)
 
     def lacks(self, served: dict[bytes, int]) -> int:
         """Returns the number of probes that have fewer samples than these, or none."""
@@ -89,8 +93,10 @@ class Store:
             self.requests += step
             self.requests_max = max(self.requests_max, self.requests)
 
-    def take(self, message: bytes) -> None:
+    def take(self, body: bytes) -> None:
+        message = unsnap(body)
         with self.lock:
+            self.body_bytes += len(body)
             self.series += message.count(NAME)
             at = 0
             while (at := message.find(PROBE, at)) >= 0:
