@@ -8,8 +8,9 @@ use std::time::Duration;
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// jemalloc's settings: two arenas instead of four for each core, threads that keep few freed buffers and none above 32 KiB,
-/// no padding of large buffers, and memory that is given back after five seconds, or at once from 1 MiB on. Each request needs
-/// several buffers of 8 to 32 KiB; without the threads' caches for them, small pages take 4 to 8 % more CPU time.
+/// no padding of large buffers, and memory that is given back after five seconds, or at once from 4 MiB on. Each request needs
+/// several buffers of 8 to 32 KiB; without the threads' caches for them, small pages take 4 to 8 % more CPU time. A batch of OTLP needs
+/// several of 1 to 3 MiB; if these were given back at once, their page faults would add half to its CPU time.
 ///
 /// A thread trims its cache after each 2 KiB that it allocates, at most every 10 ms. The threads of pools allocate little, so with
 /// the default of 64 KiB they would keep the buffers of a burst: a third of the memory of a small member.
@@ -24,7 +25,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 #[used]
 static SETTINGS: &[u8; 192] = b"narenas:2,\
     tcache_max:32768,tcache_ncached_max:1-256:40|257-1024:16|1025-32768:4,tcache_gc_incr_bytes:2048,\
-    cache_oblivious:false,dirty_decay_ms:5000,muzzy_decay_ms:0,oversize_threshold:1048576\0";
+    cache_oblivious:false,dirty_decay_ms:5000,muzzy_decay_ms:0,oversize_threshold:4194304\0";
 
 /// The interval at which freed memory is looked for.
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
@@ -52,7 +53,7 @@ pub(crate) fn keep_small() {
         .spawn(look);
 }
 
-/// Makes glibc give freed memory back from 1 MiB on, too, and use one arena. Only C libraries such as zstd allocate there. By
+/// Makes glibc give freed memory back from 1 MiB on, and use one arena. Only C libraries such as zstd allocate there. By
 /// default each thread gets an arena, which keeps as much as its largest buffer has had.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[allow(unsafe_code)]
