@@ -3,10 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use tokio::sync::watch;
+use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use self::lines::Shape;
@@ -113,6 +115,10 @@ impl Component for SourceKubernetesEvents {
         }
     }
 }
+
+/// The time for which an event waits for others, and the most events in a batch. Each batch costs a write to the WAL.
+const GATHERING: Duration = Duration::from_millis(50);
+const BATCH_EVENTS: usize = 1000;
 
 /// The version up to which the receivers have accepted all events of a namespace.
 type Position = u64;
@@ -273,18 +279,44 @@ impl Follower {
     async fn run(mut self) -> Option<Position> {
         let stop = self.reader.stop.clone();
         loop {
-            let change = tokio::select! {
+            let (events, other) = tokio::select! {
                 () = stop.cancelled() => break,
-                change = self.watcher.next() => change,
+                changes = self.next_changes() => changes,
+            };
+            let handle = async {
+                if let Some((_, position)) = events.last() {
+                    self.deliver(events.iter().map(|(event, _)| event)).await;
+                    self.advance(*position).await;
+                }
+                if let Some(change) = other {
+                    self.handle(change).await;
+                }
             };
             // Events that are not accepted before the task stops are read again later.
             tokio::select! {
                 biased;
-                () = self.handle(change) => {}
+                () = handle => {}
                 () = stop.cancelled() => break,
             }
         }
         self.position
+    }
+
+    /// Returns the events that come together, and the change of another kind that has ended them.
+    async fn next_changes(
+        &mut self,
+    ) -> (Vec<(lines::Event, Position)>, Option<Change<lines::Event>>) {
+        let mut events = Vec::new();
+        let mut next = Some(self.watcher.next().await);
+        let deadline = Instant::now() + GATHERING;
+        while events.len() < BATCH_EVENTS
+            && let Some(Change::Applied(event, version)) =
+                next.take_if(|change| matches!(change, Change::Applied(..)))
+        {
+            events.push((event, number(&version)));
+            next = timeout_at(deadline, self.watcher.next()).await.ok();
+        }
+        (events, next)
     }
 
     async fn handle(&mut self, change: Change<lines::Event>) {
