@@ -15,7 +15,7 @@ const AS_TEMPLATE: &[u8] = &[0xfe];
 /// Replaces a sorted list of targets by those that were found, without duplicates. A target that stays remains the same
 /// object. Returns true if the list has changed.
 pub fn replace_targets(list: &mut Vec<SharedTarget>, mut found: Vec<Target>) -> bool {
-    found.sort_unstable();
+    found.sort_by_cached_key(sort_key);
     found.dedup();
     let mut has_changed = found.len() != list.len();
     let before = std::mem::replace(list, Vec::with_capacity(found.len()));
@@ -36,6 +36,17 @@ pub fn replace_targets(list: &mut Vec<SharedTarget>, mut found: Vec<Target>) -> 
         list.push(same.unwrap_or_else(|| SharedTarget::computed(templates.pack(target))));
     }
     has_changed
+}
+
+/// Returns bytes that have the order of the targets. Most labels of two targets are equal, and one comparison passes them all.
+fn sort_key(target: &Target) -> Vec<u8> {
+    let mut key = Vec::new();
+    for text in target.pairs().flat_map(<[&str; 2]>::from) {
+        // UTF-8 has no byte 255, so the zero at the end is less than any other.
+        key.extend(text.bytes().map(|byte| byte + 1));
+        key.push(0);
+    }
+    key
 }
 
 struct PackedTarget {
