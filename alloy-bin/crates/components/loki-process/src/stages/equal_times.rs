@@ -8,6 +8,8 @@
 
 use std::collections::HashMap;
 
+use foldhash::fast::RandomState;
+
 /// The fingerprint of a stream's labels, and a time in that stream.
 type Moment = (u64, i64);
 
@@ -18,9 +20,9 @@ const MOMENTS_MIN: usize = 1 << 15;
 #[derive(Default)]
 pub(super) struct EqualTimes {
     /// The moments in use, each with the time at which the search for a free one continues.
-    recent: HashMap<Moment, i64>,
+    recent: HashMap<Moment, i64, RandomState>,
     /// Older moments. They are discarded when `recent` is full.
-    older: HashMap<Moment, i64>,
+    older: HashMap<Moment, i64, RandomState>,
 }
 
 /// The moments that a batch has changed, with their earlier values.
