@@ -22,6 +22,7 @@
 //! | `shared_values.rs` | finds equal values, so that their users share one |
 //! | `spares.rs` | large working memory that threads take turns with |
 //! | `by_hash.rs` | a map whose keys are hashes |
+//! | `utf8.rs` | bytes as text |
 //! | `go_json.rs` | JSON as Go writes it |
 //! | `logfmt.rs` | the rules for lines of `name=value` |
 //! | `json_text.rs` | JSON from other programs, repaired for strict parsers |
@@ -76,6 +77,7 @@ mod spares;
 mod split;
 mod stream_sections;
 pub mod telemetry;
+pub mod utf8;
 pub mod wire;
 
 pub use by_hash::ByHash;

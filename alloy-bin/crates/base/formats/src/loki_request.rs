@@ -9,6 +9,7 @@ use super::wire::{Field, Fields};
 use crate::proto::loki::{entry_adapter, label_pair_adapter, push_request, stream_adapter};
 use crate::proto::timestamp;
 use crate::telemetry::{Labels, LogEntry};
+use crate::utf8;
 
 /// A stream of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -193,7 +194,7 @@ fn message<'b>(field: Field<'b>, what: &'static str) -> Result<&'b [u8], LokiReq
 /// Reads a string. Go does not check that strings are UTF-8, so senders may send invalid ones:
 /// invalid bytes become U+FFFD.
 fn text<'b>(field: Field<'b>, what: &'static str) -> Result<Cow<'b, str>, LokiRequestError> {
-    message(field, what).map(String::from_utf8_lossy)
+    message(field, what).map(utf8::lossy)
 }
 
 #[cfg(test)]

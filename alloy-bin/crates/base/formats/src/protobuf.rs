@@ -12,6 +12,7 @@ pub(crate) fn varint_len(value: u64) -> usize {
 }
 
 /// Writes a base-128 varint.
+#[inline]
 pub fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);
@@ -46,6 +47,7 @@ pub(crate) fn bytes_field_len(length: usize) -> usize {
 }
 
 /// Writes a string or bytes field, even if it is empty.
+#[inline]
 pub fn put_bytes(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
     out.push(tag);
     put_varint(out, bytes.len() as u64);

@@ -4,6 +4,7 @@
 
 use crate::proto::map_entry;
 use crate::protobuf::tag::{I32, I64, LEN, VARINT, delimited};
+use crate::utf8;
 
 /// An error: the bytes at which it was found, and a description of the value that was expected.
 pub type Fault<'b> = (&'b [u8], &'static str);
@@ -67,7 +68,7 @@ impl<'b> Fields<'b> {
         })
     }
 
-    /// Always inlined: the result has six words, which would go through memory for each field.
+    /// This and `next` are always inlined: the result has six words, which would go through memory for each field.
     #[inline(always)]
     fn field(&mut self) -> Result<(u64, Field<'b>), Fault<'b>> {
         let start = self.rest;
@@ -90,7 +91,7 @@ impl<'b> Fields<'b> {
 impl<'b> Iterator for Fields<'b> {
     type Item = Result<(u64, Field<'b>), Fault<'b>>;
 
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         if self.rest.is_empty() {
             return None;
@@ -134,7 +135,7 @@ impl<'b> Field<'b> {
     /// Returns the value of a string field.
     pub fn text(self) -> Result<&'b str, Fault<'b>> {
         let bytes = self.bytes()?;
-        std::str::from_utf8(bytes).map_err(|_| (bytes, "valid UTF-8"))
+        utf8::checked(bytes).ok_or((bytes, "valid UTF-8"))
     }
 
     /// Appends the values of a repeated field of signed varints. The field is packed, or contains

@@ -55,6 +55,7 @@ use self::schema::{Kind, Message};
 use alloy_formats::proto::otlp::{any_value, key_value};
 use alloy_formats::protobuf::tag::delimited;
 use alloy_formats::telemetry::{OtlpBatch, Signal};
+use alloy_formats::utf8;
 use alloy_formats::wire::{Fault, Field, Fields, packed_varints, short_field};
 
 pub use attributes::{AnyValue, Attributes, Scalar};
@@ -199,7 +200,7 @@ fn walk<'b>(
                 true
             }
             (Kind::Text, Field::Bytes(text)) => {
-                if std::str::from_utf8(text).is_err() {
+                if !utf8::is_valid(text) {
                     return Err((message, (text, UTF8)));
                 }
                 true
@@ -240,7 +241,7 @@ fn walk<'b>(
 /// True for a sound `KeyValue` message with a name and a short text and nothing else, as most are. Other messages
 /// may be sound, too.
 fn is_plain_attribute(message: &[u8]) -> bool {
-    let text = |bytes| std::str::from_utf8(bytes).is_ok();
+    let text = utf8::is_valid;
     let Some((name, rest)) = short_field(message, delimited(key_value::KEY)) else {
         return false;
     };

@@ -8,6 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use alloy_formats::go_number;
 use alloy_formats::proto::otlp::{any_value, array_value, key_value_list};
 use alloy_formats::protobuf::tag::delimited;
+use alloy_formats::utf8;
 use alloy_formats::wire::{Field, Fields, pair, short_field};
 
 /// Returns the fields of a message that was checked when it was received, so errors are impossible.
@@ -30,7 +31,7 @@ pub(super) fn last(message: &[u8], wanted: u64) -> &[u8] {
 
 /// Returns the bytes as a string. They were checked when the message was received.
 pub(super) fn text(bytes: &[u8]) -> &str {
-    std::str::from_utf8(bytes).unwrap_or_default()
+    utf8::checked(bytes).unwrap_or_default()
 }
 
 /// Returns the attributes in the fields with this number.

@@ -3,6 +3,7 @@
 
 use alloy_formats::protobuf::tag;
 use alloy_formats::put_varint;
+use alloy_formats::utf8;
 use alloy_formats::wire::{Field, packed_varints};
 
 use crate::message::{Message, put_delimited};
@@ -83,7 +84,7 @@ pub(crate) fn read_bytes(field: Field<'_>) -> Value<'_> {
 
 pub(crate) fn read_text(field: Field<'_>) -> Value<'_> {
     if let Field::Bytes(text) = field {
-        Value::text(std::str::from_utf8(text).unwrap_or_default())
+        Value::text(utf8::checked(text).unwrap_or_default())
     } else {
         Value::Nil
     }

@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 
+use alloy_formats::utf8;
 use alloy_formats::wire::{self, WholeField};
 
 use crate::value::Value;
@@ -230,7 +231,7 @@ impl<'b> FromIterator<(Cow<'b, str>, Value<'b>)> for Map<'b> {
 
 /// Returns the key of a `KeyValue` message.
 pub(crate) fn key_of(pair: &[u8]) -> &str {
-    std::str::from_utf8(wire::pair(pair).0).unwrap_or_default()
+    utf8::checked(wire::pair(pair).0).unwrap_or_default()
 }
 
 /// Returns the value of a `KeyValue` message.

@@ -6,6 +6,7 @@ use alloy_formats::proto::otlp::{any_value, array_value, key_value_list};
 use alloy_formats::protobuf::put_message;
 use alloy_formats::protobuf::tag::{delimited, fixed64, varint};
 use alloy_formats::put_varint;
+use alloy_formats::utf8;
 use alloy_formats::wire::{Field, Fields};
 
 use crate::map::Map;
@@ -58,7 +59,7 @@ impl<'b> Value<'b> {
         let known = Fields::of(any).flatten().filter_map(|field| {
             Some(match field {
                 (any_value::STRING_VALUE, Field::Bytes(text)) => {
-                    Value::Text(std::str::from_utf8(text).unwrap_or_default().into())
+                    Value::Text(utf8::checked(text).unwrap_or_default().into())
                 }
                 (any_value::BOOL_VALUE, Field::Varint(value)) => Value::Bool(value != 0),
                 (any_value::INT_VALUE, Field::Varint(value)) => Value::Int(value as i64),

@@ -23,6 +23,7 @@ use alloy_config::{Body, Decode, Value, ignore_with_warning};
 use alloy_formats::telemetry::{
     Collect, LogBatch, LogEntry, LogStream, Page, metrics, write_metrics,
 };
+use alloy_formats::utf8;
 use alloy_go_compat::regex::go_regex;
 use alloy_system::Flow;
 
@@ -239,11 +240,10 @@ impl ActiveSettings {
                 let count = |rule: &Arc<str>| {
                     *counts.entry((rule.clone(), origin.to_owned())).or_default() += 1
                 };
-                match self.settings.redact(
-                    &self.rules,
-                    &String::from_utf8_lossy(&entry.line),
-                    count,
-                ) {
+                match self
+                    .settings
+                    .redact(&self.rules, &utf8::lossy(&entry.line), count)
+                {
                     Some(line) => LogEntry {
                         line: line.into(),
                         ..entry.clone()

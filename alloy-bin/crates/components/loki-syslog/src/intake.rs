@@ -10,6 +10,7 @@ use bytes::Bytes;
 use alloy_component::log_source::EqualTimes;
 use alloy_component::{Current, Fanout, Health};
 use alloy_formats::telemetry::{Labels, LogBatch, metrics};
+use alloy_formats::utf8;
 use alloy_relabel::{LabelSet, Rules};
 use alloy_system::{Reason, UniqueTimes, discard};
 
@@ -175,7 +176,7 @@ impl Intake {
                 (bytes, None)
             }
         };
-        let whole = String::from_utf8_lossy(bytes);
+        let whole = utf8::lossy(bytes);
         let whole = whole.trim_end_matches(['\n', '\r', '\0']);
         let message = Message::read(whole, &reading.dialect, taken_ns);
         if message.is_malformed && late_line.is_none() {

@@ -10,6 +10,7 @@ use alloy_component::{
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::LogBatch;
+use alloy_formats::utf8;
 use alloy_system::Flow;
 
 /// The arguments of the block; there are none.
@@ -62,7 +63,7 @@ impl Consumer<LogBatch> for Printer {
             for entry in &stream.entries {
                 tracing::info!(
                     component_id = &*self.id,
-                    entry = %String::from_utf8_lossy(&entry.line),
+                    entry = %utf8::lossy(&entry.line),
                     entry_timestamp_ns = entry.timestamp_ns,
                     labels = %stream.labels.as_ref(),
                     structured_metadata = entry.metadata.as_ref().map(|pairs| pairs.as_ref().to_string()),

@@ -164,7 +164,7 @@ impl Text {
         if self.0 != UTF_8 {
             return 0;
         }
-        std::str::from_utf8(bytes).map_or_else(|error| error.valid_up_to(), str::len)
+        alloy_formats::utf8::valid_bytes(bytes)
     }
 
     /// Converts lines that follow each other to UTF-8.

@@ -5,6 +5,7 @@ use crate::proto::write_v1::{exemplar, label, metric_metadata, sample, time_seri
 use crate::proto::write_v2;
 use crate::remote_write::{histogram, put_label};
 use crate::telemetry::{Exemplar, Labels, LabelsRef, Metadata, MetricType, NativeHistogram};
+use crate::utf8;
 use crate::wire::{Field, Fields, varint};
 
 /// The maximum number of characters in the labels of an exemplar.
@@ -347,7 +348,7 @@ fn resolve<'b>(
 fn labels<'p>(pairs: &mut [Pair<'_>], packed: &'p mut Vec<u8>) -> Result<LabelsRef<'p>, String> {
     let shown = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     for (name, value) in &*pairs {
-        if !is_text(name) || !is_text(value) {
+        if !utf8::is_valid(name) || !utf8::is_valid(value) {
             let name = shown(name);
             return Err(format!("the label {name:?} or its value is not UTF-8"));
         }
@@ -368,8 +369,4 @@ fn labels<'p>(pairs: &mut [Pair<'_>], packed: &'p mut Vec<u8>) -> Result<LabelsR
         put_label(packed, name, value);
     }
     Ok(LabelsRef::from_packed(packed))
-}
-
-fn is_text(bytes: &[u8]) -> bool {
-    bytes.is_ascii() || std::str::from_utf8(bytes).is_ok()
 }

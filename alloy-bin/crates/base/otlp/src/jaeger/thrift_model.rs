@@ -5,6 +5,7 @@
 use super::JaegerError;
 use super::model::{Batch, Process, Reference, Span, Tag, TagValue};
 use super::thrift::{Reader, ThriftProtocol, VALUES_MAX, Value};
+use alloy_formats::utf8;
 
 type Result<T> = std::result::Result<T, JaegerError>;
 
@@ -51,7 +52,7 @@ fn int(of: &Value, number: i16) -> i64 {
 
 fn text(of: &Value, number: i16) -> String {
     match field(of, number) {
-        Some(Value::Bytes(bytes)) => String::from_utf8_lossy(bytes).into_owned(),
+        Some(Value::Bytes(bytes)) => utf8::lossy(bytes).into_owned(),
         _ => String::new(),
     }
 }

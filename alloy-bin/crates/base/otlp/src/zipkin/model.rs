@@ -9,6 +9,7 @@ use serde::{Deserialize, Deserializer};
 
 use super::ZipkinError;
 use alloy_formats::proto::map_entry;
+use alloy_formats::utf8;
 use alloy_formats::wire::{Field, Fields};
 use alloy_otlp_core::encoded::all;
 
@@ -245,5 +246,5 @@ fn id_of(bytes: &[u8]) -> Result<u128, ZipkinError> {
 }
 
 fn lossy(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
+    utf8::lossy(bytes).into_owned()
 }

@@ -197,6 +197,5 @@ pub(super) fn input(line: &Line<'_>, source: Option<&str>) -> Option<Bytes> {
 /// Converts bytes to text. The sources ensure that lines are UTF-8; invalid bytes are replaced
 /// nevertheless.
 pub(super) fn text(bytes: &[u8]) -> Cow<'_, str> {
-    // The lossy conversion reads byte by byte.
-    simdutf8::basic::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed)
+    alloy_formats::utf8::lossy(bytes)
 }

@@ -5,6 +5,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use bytes::Bytes;
 
 use alloy_formats::telemetry::LogEntry;
+use alloy_formats::utf8;
 use alloy_formats::{
     Compression, LokiRequestError, PushedStream, json_elements, read_loki_json, read_loki_push,
 };
@@ -150,7 +151,7 @@ fn lines(body: &Bytes) -> Vec<LogEntry> {
     let lines = body
         .split(|byte| *byte == b'\n')
         .map(|line| &line[..ends(line)]);
-    let entry = |line| match String::from_utf8_lossy(line) {
+    let entry = |line| match utf8::lossy(line) {
         std::borrow::Cow::Borrowed(line) => LogEntry::new(0, body.slice_ref(line.as_bytes())),
         std::borrow::Cow::Owned(line) => LogEntry::new(0, line),
     };

@@ -46,7 +46,7 @@ impl Entry {
 pub(super) fn read_entry(stream: &mut impl BufRead) -> io::Result<Option<Entry>> {
     let mut entry = Entry::default();
     loop {
-        let Some(line) = read_line(stream)? else {
+        let Some(mut line) = read_line(stream)? else {
             return Ok(None);
         };
         if line.is_empty() && entry.0.is_empty() {
@@ -62,7 +62,11 @@ pub(super) fn read_entry(stream: &mut impl BufRead) -> io::Result<Option<Entry>>
             ));
         }
         let (name, value) = match memchr::memchr(b'=', &line) {
-            Some(at) => (line[..at].to_vec(), line[at + 1..].to_vec()),
+            Some(at) => {
+                let name = line[..at].to_vec();
+                line.drain(..=at);
+                (name, line)
+            }
             None => match read_value(stream)? {
                 Some(value) => (line, value),
                 None => return Ok(None),

@@ -1,5 +1,6 @@
 //! Converts entries of the journal to lines with labels.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -8,6 +9,7 @@ use bytes::Bytes;
 use super::entries::Entry;
 use alloy_component::log_source::LineQueue;
 use alloy_formats::telemetry::Labels;
+use alloy_formats::utf8;
 use alloy_relabel::{LabelSet, Rules};
 
 /// The conversion of entries to lines.
@@ -41,14 +43,9 @@ pub(super) fn push(shape: &Shape, id: &str, entry: &Entry, queue: &mut LineQueue
 }
 
 fn line(shape: &Shape, entry: &Entry) -> Option<Bytes> {
-    let text = |value: &[u8]| String::from_utf8_lossy(value).into_owned();
     if shape.is_json {
-        let fields: BTreeMap<&str, String> = entry
-            .0
-            .iter()
-            .rev()
-            .map(|(name, value)| (name.as_str(), text(value)))
-            .collect();
+        let fields = entry.0.iter().rev();
+        let fields = BTreeMap::from_iter(fields.map(|(name, value)| (name, utf8::lossy(value))));
         return Some(
             serde_json::to_vec(&fields)
                 .expect("text is always JSON")
@@ -60,26 +57,26 @@ fn line(shape: &Shape, entry: &Entry) -> Option<Bytes> {
 
 /// Returns the labels of an entry's stream, or `None` if the entry is dropped.
 fn labels(shape: &Shape, id: &str, entry: &Entry) -> Option<Labels> {
-    let mut fields: BTreeMap<String, String> = BTreeMap::new();
-    for (name, value) in entry.0.iter().rev() {
-        let value = String::from_utf8_lossy(value).into_owned();
+    let mut fields: BTreeMap<Cow<'_, str>, Cow<'_, str>> = BTreeMap::new();
+    // Only rules see the fields.
+    for (name, value) in entry.0.iter().rev().filter(|_| !shape.rules.is_empty()) {
+        let value = utf8::lossy(value);
         if name == "PRIORITY" {
             let word = value
                 .parse()
                 .ok()
                 .and_then(|number: usize| PRIORITIES.get(number));
-            let word = word.map_or_else(|| value.clone(), |word| (*word).to_owned());
-            fields.insert("__journal_priority_keyword".to_owned(), word);
+            let word = word.map_or_else(|| value.clone(), |word| (*word).into());
+            fields.insert("__journal_priority_keyword".into(), word);
         }
-        fields.insert(format!("__journal_{}", name.to_ascii_lowercase()), value);
+        let mut label = ["__journal_", name].concat();
+        label.make_ascii_lowercase();
+        fields.insert(label.into(), value);
     }
-    fields.insert("job".to_owned(), id.to_owned());
-    fields.extend(shape.labels.clone());
-    let mut labels = LabelSet::new(
-        fields
-            .iter()
-            .map(|(name, value)| (name.as_str(), value.as_str())),
-    );
+    fields.insert("job".into(), id.into());
+    let own = shape.labels.iter();
+    fields.extend(own.map(|(name, value)| (name.into(), value.into())));
+    let mut labels = LabelSet::new(fields.iter().map(|(name, value)| (&**name, &**value)));
     if !shape.rules.apply(&mut labels) {
         return None;
     }

@@ -1,5 +1,6 @@
 //! Lines between their reading and their delivery. No I/O.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 
 use bytes::Bytes;
@@ -9,6 +10,7 @@ use super::EqualTimes;
 use super::question::Question;
 use crate::Fanout;
 use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream};
+use alloy_formats::utf8;
 use alloy_system::{Reason, UniqueTimes, discard};
 
 /// The number of new lines, and their bytes, that fill a batch.
@@ -243,9 +245,9 @@ impl<P: Clone> LineQueue<P> {
     }
 
     fn entry(&mut self, timestamp_ns: i64, text: Bytes) -> LogEntry {
-        let text = match std::str::from_utf8(&text) {
-            Ok(_) => text,
-            Err(_) => String::from_utf8_lossy(&text).into_owned().into(),
+        let text = match utf8::lossy(&text) {
+            Cow::Borrowed(_) => text,
+            Cow::Owned(mended) => mended.into(),
         };
         LogEntry::new(self.equal_times.separate(timestamp_ns), text)
     }
