@@ -25,6 +25,8 @@ pub(super) struct Index {
 /// The undelivered records of one flow.
 struct FlowRecords {
     is_shared: bool,
+    /// The stamp of the first record that was read.
+    first_ms: u64,
     /// No undelivered record has an earlier stamp.
     oldest_ms: u64,
     last: Position,
@@ -55,6 +57,7 @@ impl Index {
         } else if self.flows.len() < FLOWS_MAX {
             let records = FlowRecords {
                 is_shared: head.is_shared,
+                first_ms: head.stamp_ms,
                 oldest_ms: head.stamp_ms,
                 last: head.position,
                 last_ms: head.stamp_ms,
@@ -63,11 +66,19 @@ impl Index {
         }
     }
 
-    /// Returns the backlog of the log, without its late records.
+    /// Returns the stamp by which a record is compared with the backlogs of other logs.
     ///
-    /// A key that is not shared is in an adopted log if its member has left. That member may return and go on with it, so
-    /// the key can be in several logs at the same time. It is reported with its newest stamp: later records wait for all
-    /// of it, and the logs do not take turns record by record.
+    /// A key that is not shared can be in several adopted logs for the same time, because each member has had it. Its
+    /// records count as old as the first of them, so these logs do not take turns record by record. The own log does not
+    /// report such keys, so its records follow the adopted ones by their own stamps.
+    pub(super) fn rank_ms(&self, head: &RecordHead) -> u64 {
+        match self.flows.get(&head.flow) {
+            Some(records) if !records.is_shared => records.first_ms,
+            _ => head.stamp_ms,
+        }
+    }
+
+    /// Returns the backlog of the log, without its late records.
     pub(super) fn backlog(&mut self, log: &OpenLog, gate: &Gate, marks: &Marks) -> Backlog {
         let read = gate.oldest_stamps();
         let (read_end, read_ms) = gate
@@ -78,10 +89,10 @@ impl Index {
         });
         let mut oldest = Vec::with_capacity(self.flows.len());
         for (flow, records) in &mut self.flows {
-            let mark = marks.find(flow.key).filter(|_| flow.part == 0);
+            let has_mark = records.is_shared && flow.part == 0;
+            let mark = marks.find(flow.key).filter(|_| has_mark);
             let mark_ms = mark.map_or(0, |mark| mark.stamp_ms);
             records.oldest_ms = match read.get(flow) {
-                _ if !records.is_shared => records.last_ms,
                 // The time has to be exact while the record is held, or two members could wait for each other.
                 Some(stamp_ms) => *stamp_ms,
                 None if records.last_ms < mark_ms => continue,

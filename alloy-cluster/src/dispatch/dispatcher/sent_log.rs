@@ -181,6 +181,10 @@ impl SentLog {
         self.backlog.as_ref()
     }
 
+    pub(super) fn rank_ms(&self, head: &RecordHead) -> u64 {
+        self.index.rank_ms(head)
+    }
+
     /// Returns true if records of other logs with this key and stamp have to wait for this one.
     pub(super) fn holds_up(&self, key: Key, stamp_ms: u64) -> bool {
         let backlog = self.backlog().filter(|_| self.is_awaited);

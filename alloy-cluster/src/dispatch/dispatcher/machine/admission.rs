@@ -93,25 +93,23 @@ impl Dispatcher {
     }
 
     /// Has a log read again if it is sending a record that would not be admitted now, as when two sides of a split meet.
+    /// Records that are not shared count only while requests fail: a pause can cut off a request that would have succeeded.
     pub(super) fn review_admissions(&mut self) {
+        let is_failing = self.health.progress.is_failing;
         for name in self.logs.keys().copied().collect::<Vec<LogName>>() {
             let mut is_outdated = false;
             let mut has_rival = false;
             let mut late = BTreeSet::new();
-            for entry in self.logs[&name]
-                .gate
-                .sent()
-                .filter(|entry| entry.head.is_shared)
-            {
+            let sent = self.logs[&name].gate.sent();
+            for entry in sent.filter(|entry| entry.head.is_shared || is_failing) {
                 let order = self.order(name, entry);
                 is_outdated |= order != Some(Order::Next);
                 if matches!(order, Some(Order::Late | Order::Duplicate)) {
                     late.insert(entry.head.position);
                 }
-                has_rival |= self
-                    .context
-                    .backlogs
-                    .is_in_other_backlog(entry.head.flow.key);
+                let backlogs = &self.context.backlogs;
+                has_rival |=
+                    entry.head.is_shared && backlogs.is_in_other_backlog(entry.head.flow.key);
             }
             let log = self.logs.get_mut(&name).expect("it is listed");
             if has_rival {
@@ -141,9 +139,10 @@ impl Dispatcher {
                 return Some(Order::Late);
             }
         }
+        let rank_ms = self.logs[&name].rank_ms(&head);
         let mut others = self.logs.iter().filter(|(other, _)| **other != name);
-        let has_older = others.any(|(_, log)| log.holds_up(key, head.stamp_ms));
-        let waits = has_older || !backlogs.may_send(key, head.stamp_ms);
+        let has_older = others.any(|(_, log)| log.holds_up(key, rank_ms));
+        let waits = has_older || !backlogs.may_send(key, rank_ms);
         #[cfg(feature = "testing")]
         if !waits {
             self.check_sent(name, &head);
@@ -160,8 +159,10 @@ mod tests {
 
     use alloy_wal::{Log, Options, Start, Wal as _};
 
+    use super::Admission::{Hold, Send};
     use super::*;
-    use crate::dispatch::dispatcher::types::{CopyName, Flow, LogSettings, OpenLog};
+    use crate::dispatch::dispatcher::health::Progress;
+    use crate::dispatch::dispatcher::types::{Action, CopyName, Flow, LogSettings, OpenLog};
     use crate::timeouts::TICK;
 
     /// Returns a log with records of these keys and stamps, and their heads.
@@ -180,6 +181,82 @@ mod tests {
             });
         }
         (OpenLog { wal, consumer }, heads)
+    }
+
+    #[test]
+    fn records_that_are_not_shared_wait_for_the_older_part_of_an_adopted_log() {
+        let (folder, now) = (tempfile::tempdir().unwrap(), Instant::now());
+        let unshared = |name: &str, stamps: [u64; 2]| {
+            let (log, mut heads) = log_of(&folder.path().join(name), &stamps.map(|ms| (7, ms)));
+            heads.iter_mut().for_each(|head| head.is_shared = false);
+            (log, heads)
+        };
+        let (own, own_heads) = unshared("own", [50, 250]);
+        let (first, first_heads) = unshared("first", [100, 300]);
+        let (second, second_heads) = unshared("second", [200, 400]);
+        let copies = [1, 2].map(CopyName::without_original);
+        let names = [
+            LogName::Own,
+            LogName::Adopted(copies[0]),
+            LogName::Adopted(copies[1]),
+        ];
+        let heads = [own_heads, first_heads, second_heads];
+        let mut dispatcher = Dispatcher::without_cluster(now);
+        let adopted = vec![(copies[0], first), (copies[1], second)];
+        dispatcher.open(LogSettings::new(1 << 20), own, adopted, Vec::new());
+        dispatcher.announce();
+        for (name, heads) in names.iter().zip(&heads) {
+            dispatcher.handle_indexed(*name, heads, 2);
+        }
+        dispatcher.advance(now);
+
+        // The first adopted log does not wait for the second one, although they overlap.
+        let expected = [[Send, Hold], [Send, Send], [Hold, Hold]];
+        for ((name, heads), expected) in names.into_iter().zip(heads).zip(expected) {
+            let admit = |head| dispatcher.admit(name, head, None);
+            assert_eq!(
+                Vec::from_iter(heads.iter().map(admit)),
+                expected,
+                "{name:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn an_adoption_calls_back_newer_records_that_are_not_shared_only_if_their_request_fails() {
+        for is_failing in [false, true] {
+            let (folder, now) = (tempfile::tempdir().unwrap(), Instant::now());
+            let (own, mut own_heads) = log_of(&folder.path().join("own"), &[(7, 200)]);
+            let (adopted, mut heads) = log_of(&folder.path().join("adopted"), &[(7, 100)]);
+            (own_heads[0].is_shared, heads[0].is_shared) = (false, false);
+            let mut dispatcher = Dispatcher::without_cluster(now);
+            dispatcher.open(LogSettings::new(1 << 20), own, Vec::new(), Vec::new());
+            dispatcher.announce();
+            dispatcher.handle_indexed(LogName::Own, &own_heads, 1);
+            dispatcher.advance(now);
+            assert_eq!(dispatcher.admit(LogName::Own, &own_heads[0], None), Send);
+
+            let progress = Progress {
+                is_failing,
+                ..Progress::default()
+            };
+            dispatcher.set_progress(now, progress);
+            let copy = CopyName::without_original(1);
+            dispatcher.handle_adopted(copy, Some(adopted));
+            dispatcher.handle_indexed(LogName::Adopted(copy), &heads, 1);
+            dispatcher.advance(now + TICK);
+            let mut actions = std::iter::from_fn(|| dispatcher.poll_action());
+            let is_pause = |action| {
+                matches!(
+                    action,
+                    Action::Pause {
+                        log: LogName::Own,
+                        ..
+                    }
+                )
+            };
+            assert_eq!(actions.any(is_pause), is_failing);
+        }
     }
 
     #[test]

@@ -92,7 +92,7 @@ impl Dispatcher {
 
     /// Checks invariant 4 for a record that may be sent in its order.
     pub(super) fn check_sent(&self, name: LogName, head: &RecordHead) {
-        let (key, stamp_ms) = (head.flow.key, head.stamp_ms);
+        let (key, stamp_ms) = (head.flow.key, self.logs[&name].rank_ms(head));
         let others = self.logs.iter().filter(|(other, _)| **other != name);
         let awaited = others.filter(|(_, log)| log.is_awaited);
         let mut oldest = awaited.filter_map(|(_, log)| log.backlog()?.oldest_of(key));
