@@ -40,11 +40,14 @@ VALUES = Agent(
     f"""
 remote.kubernetes.secret "store" {{ namespace = "values"; name = "store"; poll_frequency = "1s"; client {{ {BY_FILE} }} }}
 remote.kubernetes.configmap "store" {{ namespace = "values"; name = "store"; poll_frequency = "1s"; client {{ {BY_FILE} }} }}
+prometheus.exporter.static "store" {{
+  text = string.format(
+    "values{{public=%q,hidden=%q}} 1\\n",
+    remote.kubernetes.configmap.store.data["label"],
+    convert.nonsensitive(remote.kubernetes.secret.store.data["label"]),
+  )
+}}
 prometheus.remote_write "store" {{
-  external_labels = {{
-    public = remote.kubernetes.configmap.store.data["label"],
-    hidden = convert.nonsensitive(remote.kubernetes.secret.store.data["label"]),
-  }}
   endpoint {{ url = "http://127.0.0.1:1/"; bearer_token = remote.kubernetes.secret.store.data["label"] }}
 }}
 """,
@@ -258,8 +261,7 @@ def wait_labels(*wanted: str) -> None:
     wait_until(
         f"the labels are {wanted}",
         lambda: all(
-            f'"{text}"' in VALUES.get("/api/v0/web/components/prometheus.remote_write.store")
-            for text in wanted
+            f'"{text}"' in VALUES.page("prometheus.exporter.static.store") for text in wanted
         ),
     )
 
