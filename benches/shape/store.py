@@ -55,7 +55,8 @@ class Store:
                 is_failing = delay_s > 0 and random.randrange(100) < OPTIONS.errors
                 is_taken = not (store.is_away or is_failing)
                 if is_taken:
-                    store.take(body)
+                    store.count_bytes(len(body))
+                    store.take(unsnap(body))
                 time.sleep(max(0, due - time.monotonic()))
                 store.count_request(-1)
                 self.answer(204 if is_taken else 503)
@@ -93,10 +94,12 @@ class Store:
             self.requests += step
             self.requests_max = max(self.requests_max, self.requests)
 
-    def take(self, body: bytes) -> None:
-        message = unsnap(body)
+    def count_bytes(self, count: int) -> None:
         with self.lock:
-            self.body_bytes += len(body)
+            self.body_bytes += count
+
+    def take(self, message: bytes) -> None:
+        with self.lock:
             self.series += message.count(NAME)
             at = 0
             while (at := message.find(PROBE, at)) >= 0:
