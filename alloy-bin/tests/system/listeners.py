@@ -28,8 +28,9 @@ otelcol.receiver.jaeger "a" {
   output { }
 }
 loki.source.syslog "a" { listener { address = "HOST:2009" }; listener { address = "HOST:3002"; protocol = "udp" }; forward_to = [] }
+otelcol.receiver.tcplog "a" { listen_address = "HOST:2010"; output { } }
 """
-TCP, UDP = range(2000, 2010), range(3000, 3003)
+TCP, UDP = range(2000, 2011), range(3000, 3003)
 # The names of components that receive data.
 RECEIVER = re.compile(
     r"receiver$|receive_http$|^otelcol\.receiver\.(?!filelog|loki|prometheus)|^loki\.source\.(api|syslog)$"
