@@ -87,7 +87,12 @@ def increases(code):
 
 def await_increases(what, code, count):
     expected = dict.fromkeys(itertools.product(KINDS, "ab"), count)
-    wait_until(what, lambda: sum(increases(code).values()) >= sum(expected.values()), 25)
+
+    def has_arrived():
+        found = increases(code)
+        return all(key in found and found[key] >= count for key in expected)
+
+    wait_until(what, has_arrived, 25)
     time.sleep(5)
     if increases(code) != expected:
         fail(f"it is not so that {what}: {increases(code)}")
