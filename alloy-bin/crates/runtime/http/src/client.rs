@@ -92,13 +92,12 @@ impl HttpClient {
     }
 
     /// Returns the region that requests are signed for. It may come from the environment.
-    pub async fn aws_region(&self) -> anyhow::Result<String> {
-        self.0
-            .signer
-            .as_ref()
-            .context("requests are not signed")?
-            .region()
-            .await
+    pub fn aws_region(&self) -> BoxFuture<'_, anyhow::Result<String>> {
+        // Without the box, the caller's crate would compile its own copy of the whole client.
+        Box::pin(async {
+            let signer = self.0.signer.as_ref();
+            signer.context("requests are not signed")?.region().await
+        })
     }
 
     /// Sends the request and returns the response's head; the caller still has to read the body.
