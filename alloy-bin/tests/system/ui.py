@@ -160,11 +160,12 @@ def see_targets(browser: Browser) -> None:
             fail(f"not all targets are down: {tiles}")
         page.wait_for_timeout(2000)
         page.reload()
+    dropped = page.get_by_role("link", name="1 dropped by")
+    expect(dropped).to_have_attribute("href", "/component/discovery.relabel.many")
     search(page, f'node="node-{TARGETS - 1}"')
     expect(page.locator("#rows")).to_contain_text("refused")
-    expect(page.get_by_role("link", name="1 dropped by")).to_have_attribute(
-        "href", "/component/discovery.relabel.many"
-    )
+    # A search shows only the dropped targets that it finds.
+    expect(dropped).to_have_count(0)
     page.click("#rows a")
     expect(page.locator("main")).to_contain_text('__meta_team="blue"')
     expect(page.locator("main ol ins")).to_have_text('"blue"')
